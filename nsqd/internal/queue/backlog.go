@@ -8,7 +8,6 @@ import (
 
 	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
-	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
@@ -203,7 +202,7 @@ func (b *backlog) onDisk() int64 {
 	if b.store == nil {
 		return 0
 	}
-	return b.store.queue.Depth()
+	return b.store.Depth()
 }
 
 // backendDepthLocked returns the number of messages queued on disk, excluding rewrites.
@@ -212,7 +211,7 @@ func (b *backlog) backendDepthLocked() int64 {
 	if n := records - int64(b.rewrites.count); n > 0 {
 		return n
 	}
-	if records > 0 && b.store.queue.HasDamage() { // some of the counted rewrites may be lost
+	if records > 0 && b.store.HasDamage() { // some of the counted rewrites may be lost
 		return 1
 	}
 	return 0
@@ -340,7 +339,7 @@ func (b *backlog) cloneForDiskLocked(messages []*Message, until func(*Message) i
 // markRewrittenLocked records that rewrites[i], a rewrite of messages[i], was written to disk at or after
 // from. The caller holds mu, and has held the disk lock since cloneForDisk.
 func (b *backlog) markRewrittenLocked(messages, rewrites []*Message, from diskqueue.Position) {
-	span := chanstate.Span{From: from, To: b.store.queue.Tail()}
+	span := chanstate.Span{From: from, To: b.store.Tail()}
 	for i, m := range messages[:len(rewrites)] {
 		// During the write, the message was finished and then borrowed again. hold matches the record with that one.
 		if known := b.known[m.ID]; m.finished && known != nil && known != m {
@@ -491,15 +490,11 @@ func (b *backlog) releaseFinishedLocked() {
 		r.setMeasured(queueSize{})
 	}
 	if b.held.releasable > 0 {
-		b.store.queue.Release(b.held.takeReleasable())
+		b.store.Release(b.held.takeReleasable())
 	}
 	b.noteFinishesLocked()
 	b.reportTornLocked()
 }
-
-// writeSizeLimit is the approximate size in bytes of the parts into which writeWith splits a batch.
-// Each part may cost an fsync.
-const writeSizeLimit = 4 << 20
 
 // write moves messages that the caller took from memory to disk, using the space reserved for
 // them. It returns the chunks that were not written. mu is not held.
@@ -527,56 +522,17 @@ func (b *backlog) writeReserved(batch []chunk, written func(part []chunk)) (left
 	}
 	end, scarce := b.store.reserve.BeginScarceFlush(writeSizeLimit)
 	if !scarce {
-		return b.writeWith(put, batch)
+		return writeInParts(put, batch)
 	}
 	defer end()
 
 	// Only the file's slack can be freed in advance, so one chunk at a time is written.
 	for i := range batch {
-		if _, err := b.writeWith(put, batch[i:i+1]); err != nil {
+		if _, err := writeInParts(put, batch[i:i+1]); err != nil {
 			return batch[i:], err
 		}
 	}
 	return nil, nil
-}
-
-// writeUnreserved is writeWith for rewrites. They are optional, and so must leave the disk reserve intact.
-func (b *backlog) writeUnreserved(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
-	size := diskSize(batch)
-	if size > 0 && !b.store.reserve.Claim(size) {
-		return batch, diskspace.ErrReserved
-	}
-	defer b.store.reserve.Release(size)
-	if size > 0 {
-		defer b.store.queue.BeginRewrite()()
-
-	}
-	return b.writeWith(put, batch)
-}
-
-// writeWith passes the batch to put in parts and returns the chunks that were not written. mu is
-// not held.
-func (b *backlog) writeWith(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
-	for len(batch) > 0 {
-		n := partLength(batch)
-		if err := put(batch[:n]); err != nil {
-			return batch, err
-		}
-		batch = batch[n:]
-	}
-	return nil, nil
-}
-
-// partLength returns how many chunks of the batch to write together. A large packed chunk is written
-// alone, because store.put then need not copy it.
-func partLength(batch []chunk) (n int) {
-	if len(batch[0].frames) > protocol.BodyChunk {
-		return 1
-	}
-	for size := 0; n < len(batch) && size < writeSizeLimit; n++ {
-		size += batch[n].size()
-	}
-	return n
 }
 
 // empty drops all queued messages. mu is not held. If meanwhile is not nil, it is called with mu
@@ -647,14 +603,14 @@ func (b *backlog) close(messages []chunk) error {
 	// record their attempts and to release the finished records between them. On a full disk they stay too.
 	left, err := read, error(nil)
 	if b.parked.Len() == 0 { // otherwise evictAllParked has failed
-		left, err = b.writeUnreserved(b.store.put, read)
+		left, err = b.store.rewrite(b.store.put, read)
 	}
 	if err == nil && b.parked.Len() == 0 {
 		b.mu.Lock() // the disk queue's timer still takes the mutex, and so checks the invariants
 		release := b.held.forget() - kept
 		b.mu.Unlock()
 		if release > 0 {
-			b.store.queue.Release(release)
+			b.store.Release(release)
 		}
 	} else if errors.Is(err, syscall.ENOSPC) {
 		err = nil

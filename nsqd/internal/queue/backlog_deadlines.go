@@ -40,7 +40,7 @@ func (s *store) readDeadlines(batch []*Message) {
 		m.notBefore = s.deadlines.Read(m.ID)
 		m.holdsDeadline = m.notBefore != 0
 	}
-	s.deadlines.ForgetSkipped(s.queue.Depth)
+	s.deadlines.ForgetSkipped(s.Depth)
 }
 
 // finishRecordLocked finishes the held record of m, if it has one. Every record of a queue that is neither
@@ -96,7 +96,7 @@ func (b *backlog) hurryLocked(m *Message) {
 // startRecount finds the records of the stored deadlines. It reads a large queue in the background, so that the
 // start does not wait; all queues then take turns. stop ends the recount and waits for it.
 func (s *store) startRecount(turns *diskwork.Lane) (stop func()) {
-	r := recount{store: s, end: s.queue.Tail()}
+	r := recount{store: s, end: s.Tail()}
 	if r.step() == nil && !s.deadlines.Recounting() {
 		return func() {}
 	}
@@ -136,16 +136,16 @@ func (r *recount) step() error {
 
 	// from must stay at the start of a record, so each step visits the last record of the previous one again.
 	size := 0
-	damaged, err := r.queue.Peek(r.from, func(at diskqueue.Position, record []byte) bool {
+	damaged, err := r.peek(r.from, func(at diskqueue.Position, m *Message) bool {
 		switch {
 		case !at.Before(r.end):
 			return false
 		case r.begun && at == r.from:
 			return true
 		}
-		r.deadlines.Found(MessageID(record[headerSize-len(MessageID{}):]))
+		r.deadlines.Found(m.ID)
 		r.from, r.begun = at, true
-		size += len(record)
+		size += headerSize + len(m.Body)
 		return size < recountBytes
 	})
 	if err == nil && damaged { // the files of a moved directory look damaged, but may return

@@ -86,13 +86,13 @@ func (b *backlog) isParkedLocked(id MessageID) bool {
 
 // recordOfLocked returns the location of an unreleased record.
 func (b *backlog) recordOfLocked(ticket int64) diskqueue.Record {
-	return b.store.queue.Held(ticket - b.held.first + b.held.releasable)
+	return b.store.Held(ticket - b.held.first + b.held.releasable)
 }
 
 // ticketFromLocked returns the ticket of the first unreleased record at or after the position. If there
 // is none, the result exceeds all tickets.
 func (b *backlog) ticketFromLocked(at diskqueue.Position) int64 {
-	return b.held.first + max(0, b.store.queue.HeldBefore(at)-b.held.releasable)
+	return b.held.first + max(0, b.store.HeldBefore(at)-b.held.releasable)
 }
 
 // earliestParkedLocked returns the parked messages that are due first: at most n, none that is due after

@@ -128,7 +128,7 @@ type tornRecords struct {
 
 // add implements diskqueue.Options.MaybeTorn.
 func (t *tornRecords) add(record []byte) {
-	key := idset.Key(MessageID(record[headerSize-len(MessageID{}):]))
+	key := idset.Key(recordID(record))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.keys.Add(idset.Range{First: key, Last: key})
@@ -155,7 +155,7 @@ func (b *backlog) reportFinishLocked(id MessageID) {
 
 // reportTornLocked reports the finishes that reportFinish has withheld, once no twin can be left.
 func (b *backlog) reportTornLocked() {
-	if len(b.unreported) == 0 || b.source.queue.Bytes() > 0 || b.store.queue.Bytes() > 0 {
+	if len(b.unreported) == 0 || b.source.Bytes() > 0 || b.store.Bytes() > 0 {
 		return
 	}
 	for _, id := range b.unreported {

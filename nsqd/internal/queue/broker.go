@@ -13,7 +13,6 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/server/pacing"
 	"nsqraft/nsqd/internal/datadir"
-	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
@@ -138,12 +137,12 @@ func (b *Broker) Prepare() error {
 
 // Load opens the stored topics and channels.
 func (b *Broker) Load() error {
-	return b.env.dir.Load(func() ([]*diskqueue.Queue, error) {
+	return b.env.loadStores(func() ([]*store, error) {
 		if err := b.topics.load(); err != nil {
 			return nil, err
 		}
 		err := b.disk.LoadRescued(b.topics.requeueRescued)
-		return b.topics.diskQueues(), err
+		return b.topics.stores(), err
 	})
 }
 

@@ -86,7 +86,7 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 	// nsqd.dat goes first, because a start opens only the queues that it lists.
 	if err = tt.env.metadata.Persist(); err == nil {
 		if _, err = enqueue(batchOfRescued(q), movedOnDisk); err == nil {
-			return false, b.store.queue.Sync()
+			return false, b.store.Sync()
 		}
 	}
 	if !diskspace.IsFull(err) {

@@ -7,10 +7,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"nsqraft/internal/api/wire"
-	"nsqraft/nsqd/internal/diskqueue"
+	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
@@ -24,13 +23,13 @@ type topicTable struct {
 
 	mu          sync.RWMutex
 	topics      map[string]*Topic
-	busy        map[string]struct{} // topics that are being created or deleted
-	busyChanged *sync.Cond          // uses mu; broadcast when busy changes
-	closing     bool                // no more topics may be created
+	busy        map[string]bool // topics that are being created or deleted
+	busyChanged *sync.Cond      // uses mu; broadcast when busy changes
+	closing     bool            // no more topics may be created
 }
 
 func newTopicTable(env *queueEnv) *topicTable {
-	tt := &topicTable{env: env, topics: make(map[string]*Topic), busy: make(map[string]struct{})}
+	tt := &topicTable{env: env, topics: make(map[string]*Topic), busy: make(map[string]bool)}
 	tt.busyChanged = sync.NewCond(&tt.mu)
 	return tt
 }
@@ -150,7 +149,7 @@ func (tt *topicTable) create(name string, pauses initialPauses) (*Topic, error) 
 func (tt *topicTable) open(name string, pauses initialPauses, loading bool) (t *Topic, made bool, err error) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
-	for tt.isBusy(name) {
+	for tt.busy[name] {
 		tt.busyChanged.Wait()
 	}
 	if tt.closing {
@@ -161,7 +160,7 @@ func (tt *topicTable) open(name string, pauses initialPauses, loading bool) (t *
 	}
 
 	// Opening the files must not block other topics, so only the name stays reserved.
-	tt.busy[name] = struct{}{}
+	tt.busy[name] = true
 	tt.mu.Unlock()
 	t, err = newTopic(tt, name, pauses, loading)
 	tt.mu.Lock()
@@ -183,11 +182,6 @@ func (tt *topicTable) open(name string, pauses initialPauses, loading bool) (t *
 	}
 	tt.topics[name] = t
 	return t, true, nil
-}
-
-func (tt *topicTable) isBusy(name string) bool {
-	_, busy := tt.busy[name]
-	return busy
 }
 
 // delete deletes the topic with its channels and messages, and disconnects its consumers. See
@@ -227,7 +221,7 @@ func (tt *topicTable) deleteIfUnused(t *Topic) error {
 func (tt *topicTable) detachLocked(t *Topic) {
 	t.noteUnsaved("")
 	delete(tt.topics, t.name)
-	tt.busy[t.name] = struct{}{}
+	tt.busy[t.name] = true
 }
 
 // discard deletes the channels and messages of a detached topic, and frees its name.
@@ -249,9 +243,7 @@ func (tt *topicTable) retryPumps() {
 		return
 	}
 	tt.env.background.Go(func() {
-		select {
-		case <-time.After(readRetry):
-		case <-tt.env.stopping.Done():
+		if !ctxtime.Sleep(tt.env.stopping, readRetry) {
 			return
 		}
 		tt.retrying.Store(false) // first, so that a pump that fails at once is retried too
@@ -265,24 +257,20 @@ func (tt *topicTable) retryPumps() {
 
 // reclaimSpace removes the consumed segments of all disk queues, including idle ones.
 func (tt *topicTable) reclaimSpace() {
-	for _, q := range tt.diskQueues() {
-		q.GiveBack()
+	for _, s := range tt.stores() {
+		s.GiveBack()
 	}
 }
 
-// diskQueues returns the disk queues of all topics and channels.
-func (tt *topicTable) diskQueues() (queues []*diskqueue.Queue) {
+// stores returns the stores of all durable topics and channels.
+func (tt *topicTable) stores() (stores []*store) {
 	for _, t := range tt.sorted() {
-		if !t.ephemeral {
-			queues = append(queues, t.backlog.store.queue)
-		}
+		stores = append(stores, t.backlog.store)
 		for _, c := range t.sorted() {
-			if !c.ephemeral {
-				queues = append(queues, c.backlog.store.queue)
-			}
+			stores = append(stores, c.backlog.store)
 		}
 	}
-	return queues
+	return slices.DeleteFunc(stores, func(s *store) bool { return s == nil })
 }
 
 // flush writes all memory-only messages to disk. New publishes must already be rejected.
@@ -364,8 +352,8 @@ func (tt *topicTable) loadTopic(saved datapath.SavedTopic) error {
 
 // diskBytes returns the size of the messages in all disk queues.
 func (tt *topicTable) diskBytes() (bytes int64) {
-	for _, q := range tt.diskQueues() {
-		bytes += q.Bytes()
+	for _, s := range tt.stores() {
+		bytes += s.Bytes()
 	}
 	return bytes
 }

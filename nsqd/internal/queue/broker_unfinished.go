@@ -33,7 +33,7 @@ func (q Ref) unfinished() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n := q.countAllLocked()
-	reading := q.diskInUse && !q.store.queue.Drained()
+	reading := q.diskInUse && !q.store.Drained()
 	if q.moves.active > 0 || reading { // no counter has the batch in transit
 		return max(n, 1)
 	}

@@ -80,10 +80,8 @@ func (br browser) eachOnDisk(from diskqueue.Position, visit func(diskqueue.Posit
 	anyDeferred := br.channel != nil && s.deadlines.Len() > 0
 	wall := time.Now().UnixNano()
 	var view WaitingMessage
-	var m Message
-	return s.queue.Peek(from, func(at diskqueue.Position, record []byte) bool {
-		m.decode(record) // cannot fail: the queue enforces a minimum length
-		view = viewOf(&m, stateWaiting)
+	return s.peek(from, func(at diskqueue.Position, m *Message) bool {
+		view = viewOf(m, stateWaiting)
 		if anyDeferred {
 			if until := s.deadlines.Of(m.ID); until > wall {
 				view.State, view.Due = stateDeferred, time.Unix(0, until)
@@ -109,7 +107,7 @@ func (br browser) outdated(at diskqueue.Position, id MessageID) bool {
 	if br.superseded(id) {
 		return true
 	}
-	if br.channel == nil || br.store.queue.IsUnread(at) {
+	if br.channel == nil || br.store.IsUnread(at) {
 		return false
 	}
 

@@ -121,7 +121,7 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 	ids := make([]MessageID, len(batch))
 	for i, m := range batch {
 		ids[i] = m.ID
-		if !b.store.queue.IsUnread(m.at) {
+		if !b.store.IsUnread(m.at) {
 			c.adoptParkedLocked(m)
 		} else if b.known[m.ID] == nil {
 			m.notBefore = b.store.deadlines.Of(m.ID)

@@ -75,7 +75,7 @@ func (c *Channel) flush() error {
 	rewrites := b.cloneForDiskLocked(flying, c.deferralDeadlineLocked)
 	b.forgetKnownLocked(waiting, c.deferralDeadlineLocked)
 	b.writing = int64(countOf(waiting))
-	tail := b.store.queue.Tail()
+	tail := b.store.Tail()
 
 	c.mu.Unlock()
 	b.store.mark.Cover(highestNumber(rewrites))

@@ -28,7 +28,7 @@ func (c *Channel) compactThresholdLocked() int {
 	if affordable >= int64(b.compactThreshold) {
 		return b.compactThreshold
 	}
-	messages, bytes := b.store.queue.UnreadSize()
+	messages, bytes := b.store.UnreadSize()
 	return min(b.compactThreshold, max(int(affordable), weightOf(int(messages), bytes)))
 }
 
@@ -68,7 +68,7 @@ func (c *Channel) compactUnlocking() {
 		b.compacting = m.ticket
 	}
 	rewrites := b.cloneForDiskLocked(stuck, c.deferralDeadlineLocked)
-	tail := b.store.queue.Tail()
+	tail := b.store.Tail()
 	b.markRewrittenLocked(stuck, rewrites[:c.rewriteUnlocking(singles(rewrites))], tail)
 	b.compacting = 0
 	if c.mayRewriteLocked() { // otherwise the rewrite above has failed
@@ -122,7 +122,7 @@ func (c *Channel) mayRewriteLocked() bool { return c.env.clock() >= c.rewriteAft
 // health. The caller holds the disk lock.
 func (c *Channel) rewriteUnlocking(batch []chunk) int {
 	c.mu.Unlock()
-	left, err := c.backlog.writeUnreserved(c.backlog.store.accept, batch)
+	left, err := c.backlog.store.rewrite(c.backlog.store.accept, batch)
 	c.mu.Lock()
 	if err != nil {
 		c.rewriteAfter = c.env.clock() + int64(readRetry)

@@ -47,7 +47,7 @@ func (c *Channel) demandLocked() int {
 	if c.skipping || b.ready.slots >= readMessages {
 		return readMessages
 	}
-	messages, bytes := b.store.queue.UnreadSize()
+	messages, bytes := b.store.UnreadSize()
 	ahead := readAheadBytes * messages / max(bytes, 1)
 	return int(min(max(b.ready.slots, ahead, 1), readMessages))
 }

@@ -40,7 +40,7 @@ type readTime struct{ ticket, at int64 }
 func (b *backlog) noteStateChangeLocked() {
 	if s := &b.state; s.file != nil && !s.changed {
 		s.changed = true
-		b.store.queue.Touch()
+		b.store.Touch()
 	}
 }
 
@@ -111,7 +111,7 @@ func (c *Channel) saveFinalState(clean bool) {
 	c.mu.Lock()
 	s := c.captureStateLocked()
 	c.mu.Unlock()
-	c.saveState(&s, diskqueue.SyncResult{Durable: !c.backlog.store.queue.SyncFailed(), Positions: clean}, datadir.Now)
+	c.saveState(&s, diskqueue.SyncResult{Durable: !c.backlog.store.SyncFailed(), Positions: clean}, datadir.Now)
 }
 
 // saveState stores a state that was captured before a sync. If it cannot, the earlier state remains valid, and
@@ -160,7 +160,7 @@ func (t stateClock) retried(attempts uint16, due int64) chanstate.Change {
 func (c *Channel) captureStateLocked() chanstate.State {
 	b := &c.backlog
 	t := stateClock{c.env.clock(), time.Now().UnixNano()}
-	s := chanstate.State{Tail: b.store.queue.Tail()}
+	s := chanstate.State{Tail: b.store.Tail()}
 	s.Start, s.Ranges = c.captureRangesLocked(t)
 	for m, r := range b.rewrites.records {
 		if len(s.Unread) == maxStateWeight {
@@ -200,7 +200,7 @@ func (c *Channel) captureRangesLocked(t stateClock) (start diskqueue.Position, r
 	if len(ranges) == 0 {
 		return start, nil
 	}
-	positions := b.store.queue.HeldPositions(firsts[len(firsts)-1] + 1)
+	positions := b.store.HeldPositions(firsts[len(firsts)-1] + 1)
 	for i, first := range firsts {
 		ranges[i].At = positions[first]
 	}

@@ -36,16 +36,12 @@ func (c *Channel) openState() {
 	if !s.Empty() {
 		defer b.pressure.awaitTurn(rewriteCopies * b.averageUnread())()
 	}
-	duplicates := 0
-	plan, errPlan := s.Verify(b.store.queue, func(record []byte) bool {
-		duplicates += weightOf(1, int64(len(record)))
-		return duplicates <= compactThreshold // they must fit in memory
-	})
+	plan, errPlan := b.store.verify(s)
 	if err = cmp.Or(err, errPlan); err != nil {
 		err = errors.Join(err, file.Remove(datadir.Now))
 	}
 	if c.env.dir.MayHaveFile(b.store.name + chanstate.ObsoleteSuffix) {
-		obsolete, errObsolete := chanstate.TakeObsoleteFile(c.env.dir.FS(), c.storeFile(""), b.store.queue.Tail())
+		obsolete, errObsolete := chanstate.TakeObsoleteFile(c.env.dir.FS(), c.storeFile(""), b.store.Tail())
 		plan.Unread = append(plan.Unread, obsolete...)
 		err = errors.Join(err, errObsolete)
 	}
@@ -54,7 +50,7 @@ func (c *Channel) openState() {
 		c.env.log.Warn("cannot restore the state of a channel; finished and deleted messages may be delivered again",
 			"topic", c.topic.name, "channel", c.name, "err", err)
 	}
-	b.store.queue.Observe(c.observeSync)
+	b.store.Observe(c.observeSync)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b.state.changed = false // a sync may have passed without the observer
@@ -170,14 +166,12 @@ func (s *store) findUnread(records []chanstate.Unread) (found []foundRecord, err
 		wanted[records[i].Key] = &records[i]
 	}
 
-	var read Message
 	for _, span := range chanstate.MergedSpans(records, readSizeLimit) {
-		_, err := s.queue.Peek(span.From, func(at diskqueue.Position, record []byte) bool {
-			read.decode(record) // cannot fail: the queue enforces a minimum length
+		_, err := s.peek(span.From, func(at diskqueue.Position, read *Message) bool {
 			u := wanted[idset.Key(read.ID)]
 			if u != nil && (u.BodySum == 0 || u.BodySum == read.bodyChecksum()) {
 				delete(wanted, u.Key)
-				m := read
+				m := *read
 				m.finished = u.Kind == chanstate.Finished
 				if m.finished {
 					m.dropBody()

@@ -110,7 +110,7 @@ func (c *Channel) writeIsSmallLocked(co *Consumer) bool {
 	b := &c.backlog
 	queued := queueSize{int64(b.memory.len()), b.memory.bytes}
 	if b.store != nil {
-		messages, bytes := b.store.queue.UnreadSize()
+		messages, bytes := b.store.UnreadSize()
 		queued = queued.plus(queueSize{messages, bytes})
 	}
 	full := min(coalesceMessages, co.freeSlots())

@@ -58,8 +58,7 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 	}
 	defer s.close()
 	deadline := time.Now().Add(time.Hour).UnixNano()
-	b := backlog{store: s}
-	if _, err = b.writeWith(s.put, singles([]*Message{{ID: env.ids.ID(1), Body: []byte("m"), notBefore: deadline}})); err != nil {
+	if _, err = writeInParts(s.put, singles([]*Message{{ID: env.ids.ID(1), Body: []byte("m"), notBefore: deadline}})); err != nil {
 		t.Fatal(err)
 	}
 	failing.Store(true)
@@ -123,7 +122,7 @@ func TestAcknowledgedMessageSurvivesTheLossOfItsNextRecord(t *testing.T) {
 			return errors.Join(topic.SetPaused(true), topic.Publish([][]byte{body}, 0), topic.SetPaused(false))
 		},
 		"rewrite": func(_ *Topic, c *Channel) error {
-			_, err := c.backlog.writeUnreserved(c.backlog.store.accept, singles([]*Message{{ID: c.env.ids.ID(1), Body: body}}))
+			_, err := c.backlog.store.rewrite(c.backlog.store.accept, singles([]*Message{{ID: c.env.ids.ID(1), Body: body}}))
 			return err
 		},
 	} {

@@ -80,6 +80,7 @@
 //	publish      the stages of a publish, batches, their disk space and refusals
 //	message      the encoding of messages, and packed chunks
 //	backlog      the queued messages of one topic or channel, in memory and on disk, and their places
+//	store        the disk queue of one topic or channel, which no other file uses
 //	memory       the reactions to the memory use of the process
 //	browse       listing and changing queued messages
 //	move         durable moves between queues

@@ -257,6 +257,6 @@ func (b *backlog) detachLocked(m *Message) {
 
 // averageUnread returns the average size of the unread records in bytes. The backlog has a store.
 func (b *backlog) averageUnread() int64 {
-	messages, bytes := b.store.queue.UnreadSize()
+	messages, bytes := b.store.UnreadSize()
 	return bytes / max(messages, 1)
 }

@@ -109,6 +109,9 @@ func (m *Message) decode(b []byte) error {
 	return nil
 }
 
+// recordID returns the ID in a disk queue record without its size prefix.
+func recordID(record []byte) MessageID { return MessageID(record[headerSize-len(MessageID{}):]) }
+
 // ErrEmptyBody is returned by Publish for a message without a body, which a disk queue could not
 // store.
 var ErrEmptyBody = errors.New("message has no body")

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
@@ -201,9 +200,9 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	}
 
 	// The source finishes the messages next, so they must be durable in every mode.
-	var queues []*diskqueue.Queue
-	t.eachDestination(channels, func(st *store) { queues = append(queues, st.queue) })
-	if err := errors.Join(d.reserve().Spend(t.env.metadata.Persist), t.env.dir.Sync(queues...)); err != nil {
+	var stores []*store
+	t.eachDestination(channels, func(b *backlog) { stores = append(stores, b.store) })
+	if err := errors.Join(d.reserve().Spend(t.env.metadata.Persist), t.env.syncStores(stores...)); err != nil {
 		return 0, err
 	}
 

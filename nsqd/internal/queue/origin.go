@@ -269,7 +269,7 @@ func (t *Topic) sweepOrigins(ctx context.Context) error {
 func (q Ref) addRecords(ctx context.Context, ids idFilter) error {
 	q.mu.Lock()
 	q.acquireDiskUnlocking()
-	held, unread := q.store.queue.SnapshotHeld(), q.store.queue.Snapshot()
+	held, unread := q.store.SnapshotHeld(), q.store.Snapshot()
 	q.releaseDiskLocked()
 	if q.channel != nil {
 		q.channel.wakeForBacklogLocked() // a consumer may have found the disk locked
@@ -288,7 +288,7 @@ func (q Ref) addRecords(ctx context.Context, ids idFilter) error {
 		}
 	}
 
-	if err := q.store.queue.SyncPositions(); errors.Is(err, diskqueue.ErrClosed) {
+	if err := q.store.SyncPositions(); errors.Is(err, diskqueue.ErrClosed) {
 		return ErrClosing
 	} else if !diskspace.IsFull(err) { // a full disk needs the space more than duplicates need their origins
 		return err

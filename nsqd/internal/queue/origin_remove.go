@@ -226,7 +226,7 @@ func (r *remover) step() (ended bool, err error) {
 	q.mu.Lock()
 	ended, err = r.stepUnlocking()
 	q.mu.Unlock()
-	q.store.queue.SyncPositions() // the store reports a failure, after which a crash causes duplicates
+	q.store.SyncPositions() // the store reports a failure, after which a crash causes duplicates
 	if r.progress.Rotated {
 		q.store.loadHeadSince() // the head may be older than the last message read
 	}
@@ -306,7 +306,7 @@ func (r *remover) takeUnlocking() (taken []*Message, passed bool, err error) {
 	q.acquireDiskUnlocking()
 	defer q.releaseDiskLocked()
 
-	unread := func() bool { return scan.LastID != "" && q.onDisk() > 0 && q.store.queue.IsUnread(scan.Last) }
+	unread := func() bool { return scan.LastID != "" && q.onDisk() > 0 && q.store.IsUnread(scan.Last) }
 	loaded := 0
 	eachMessage(q.memory.all(), func(m *Message) {
 		if m.ticket != 0 { // only messages from disk count towards the bound of a step
@@ -443,11 +443,11 @@ func (q Ref) appendToTailUnlocking(messages []*Message, emptied int) (left []*Me
 	// The new records are synced before the old ones are released.
 	batch := singles(stored)
 	q.mu.Unlock()
-	unwritten, err := q.writeUnreserved(q.store.accept, batch)
+	unwritten, err := q.store.rewrite(q.store.accept, batch)
 	written := len(batch) - len(unwritten)
 	var unsynced error
 	if written > 0 {
-		unsynced = q.store.queue.Sync()
+		unsynced = q.store.Sync()
 	}
 	q.mu.Lock()
 

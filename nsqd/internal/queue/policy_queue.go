@@ -75,7 +75,7 @@ func (b *backlog) unreadSizeLocked() queueSize {
 	if b.store == nil {
 		return queueSize{}
 	}
-	messages, bytes := b.store.queue.UnreadSize()
+	messages, bytes := b.store.UnreadSize()
 	messages -= int64(b.rewrites.count)
 	if messages <= 0 {
 		return queueSize{}
@@ -217,7 +217,7 @@ func (q Ref) discardLocked(messages ...*Message) {
 		q.recycleLocked(m)
 	}
 	q.releaseFinishedLocked()
-	q.store.queue.Trim() // otherwise the messages that a size limit keeps would retain a whole burst
+	q.store.Trim() // otherwise the messages that a size limit keeps would retain a whole burst
 	if c := q.channel; c != nil {
 		c.noteDroppedLocked(len(messages))
 		c.compactLaterLocked()

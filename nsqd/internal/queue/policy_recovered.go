@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"slices"
 	"sync/atomic"
 
 	"nsqraft/nsqd/internal/diskqueue"
@@ -153,13 +152,8 @@ func (q Ref) recoverUpTo(number uint64) {
 
 // loadedRecoveredLocked returns the size of the recovered messages that are in memory or parked.
 func (q Ref) loadedRecoveredLocked() (size queueSize) {
-	inMemory := q.topic.inMemoryLocked
-	if q.channel != nil {
-		inMemory = q.channel.inMemoryLocked
-	}
-	packed := slices.DeleteFunc(q.memory.all(), func(ck chunk) bool { return ck.single != nil })
-	loaded := append(packed, singles(inMemory())...)
-	eachMessage(loaded, func(m *Message) {
+	copies, packed := q.inMemoryLocked()
+	eachMessage(append(packed, singles(copies)...), func(m *Message) {
 		if q.recovered.includes(m.ID) {
 			size = size.plus(queueSize{1, m.frameSize()})
 		}
@@ -198,10 +192,8 @@ func (q Ref) recountUnlocking() {
 
 	var found queueSize
 	var rewriteBytes int64
-	var m Message
 	q.mu.Unlock()
-	_, err := q.store.queue.Peek(diskqueue.Position{}, func(_ diskqueue.Position, record []byte) bool {
-		m.decode(record) // cannot fail: the queue enforces a minimum length
+	_, err := q.store.peek(diskqueue.Position{}, func(_ diskqueue.Position, m *Message) bool {
 		switch {
 		case rewrites[m.ID]:
 			delete(rewrites, m.ID)

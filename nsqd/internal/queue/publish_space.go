@@ -58,27 +58,14 @@ func (t *Topic) claimQueuedSpace(channels []*Channel, batch []chunk) (diskspace.
 	return diskspace.Admit(t.env.reserve, destinations{t, channels}, request)
 }
 
-// durableBacklogs returns the backlogs of the stores that eachDestination visits.
-func (t *Topic) durableBacklogs(channels []*Channel) (queues backlogs) {
+// eachDestination calls f with the backlog of each durable channel, or of a durable topic if channels is nil.
+func (t *Topic) eachDestination(channels []*Channel, f func(*backlog)) {
 	if channels == nil && !t.ephemeral {
-		return backlogs{&t.backlog}
+		f(&t.backlog)
 	}
 	for _, c := range channels {
 		if !c.ephemeral {
-			queues = append(queues, &c.backlog)
-		}
-	}
-	return queues
-}
-
-// eachDestination calls f with the store of each durable channel, or of the topic if channels is nil.
-func (t *Topic) eachDestination(channels []*Channel, f func(*store)) {
-	if channels == nil && !t.ephemeral {
-		f(t.backlog.store)
-	}
-	for _, c := range channels {
-		if !c.ephemeral {
-			f(c.backlog.store)
+			f(&c.backlog)
 		}
 	}
 }
@@ -109,12 +96,14 @@ type destinations struct {
 }
 
 func (d destinations) Len() (n int) {
-	d.topic.eachDestination(d.channels, func(*store) { n++ })
+	d.topic.eachDestination(d.channels, func(*backlog) { n++ })
 	return n
 }
 
 func (d destinations) FreeSlots(size int64) (least, most int) {
-	return d.topic.durableBacklogs(d.channels).FreeSlots(size)
+	var queues backlogs
+	d.topic.eachDestination(d.channels, func(b *backlog) { queues = append(queues, b) })
+	return queues.FreeSlots(size)
 }
 
 func (d destinations) Backlog() (used int64) {
@@ -134,8 +123,8 @@ func (d destinations) Backlog() (used int64) {
 }
 
 func (d destinations) Reclaim() {
-	d.topic.eachDestination(d.channels, func(st *store) { st.queue.GiveBack() })
+	d.topic.eachDestination(d.channels, func(b *backlog) { b.store.GiveBack() })
 	if d.channels != nil && !d.topic.ephemeral {
-		d.topic.backlog.store.queue.GiveBack()
+		d.topic.backlog.store.GiveBack()
 	}
 }

@@ -22,9 +22,8 @@ type importPart struct {
 	batches []replication.Batch
 	foreign bool // the messages get new IDs
 
-	topic   *Topic
-	channel *Channel // nil for the topic's own queue
-	err     error    // of the first step that failed
+	to  Ref
+	err error // of the first step that failed
 }
 
 // Restore implements replication.Queues.
@@ -84,31 +83,34 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 func (p *importPart) open(q *replicationQueues) (err error) {
 	topic, channel, isChannel := strings.Cut(p.queue, ":")
 	if p.foreign {
-		if p.topic, err = q.topics.create(topic, initialPauses{}); err == nil && isChannel {
-			p.channel, err = p.topic.Channel(channel) // also makes a copy ordinary, so that it is not removed
+		t, err := q.topics.create(topic, initialPauses{})
+		if err != nil {
+			return err
+		}
+		p.to = t.Ref()
+		if !isChannel {
+			return nil
+		}
+		c, err := t.Channel(channel) // also makes a copy ordinary, so that it is not removed
+		if err == nil {
+			p.to = c.Ref()
 		}
 		return err
 	}
-	p.topic, p.channel = q.find(p.queue)
-	switch {
-	case p.channel != nil:
-		p.topic.mu.Lock()
-		defer p.topic.mu.Unlock()
-		p.topic.noteRequestLocked(channel)
-		return nil
-	case p.topic != nil:
-		return nil
-	case isChannel:
-		return ErrChannelNotFound
-	}
-	return ErrTopicNotFound
-}
 
-func (p *importPart) ref() Ref {
-	if p.channel != nil {
-		return p.channel.Ref()
+	var found bool
+	p.to, found = q.find(p.queue)
+	switch {
+	case !found && isChannel:
+		return ErrChannelNotFound
+	case !found:
+		return ErrTopicNotFound
+	case isChannel:
+		p.to.topic.mu.Lock()
+		defer p.to.topic.mu.Unlock()
+		p.to.topic.noteRequestLocked(channel)
 	}
-	return p.topic.Ref()
+	return nil
 }
 
 // unpack returns the messages, and their origins in the form that withOrigins requires.
@@ -142,12 +144,12 @@ func (p *importPart) write() error {
 
 // put writes the messages to the disk queue. After an error, none of them is queued.
 func (p *importPart) put() (receipt replication.Receipt, err error) {
-	t := p.topic
-	env := p.topic.env
+	t := p.to.topic
+	env := t.env
 	messages, origins := p.unpack()
 	enqueue := t.enqueue
 	var channels []*Channel
-	if c := p.channel; c != nil {
+	if c := p.to.channel; c != nil {
 		enqueue = c.enqueue
 		channels = []*Channel{c}
 	} else if origins != nil { // nsqd.dat must mark the topic before it has dead letters
@@ -166,7 +168,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 		for i, m := range messages {
 			m.ID = env.ids.ID(number + uint64(i))
 		}
-		p.ref().recoverUpTo(highestNumber(messages))
+		p.to.recoverUpTo(highestNumber(messages))
 	}
 
 	batch := singles(messages)
@@ -186,7 +188,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 		receipt = t.replicate(t.replicatedQueues(channels), batch, origins)
 		_, err := enqueue(batch, movedOnDisk)
 		if err != nil && p.foreign { // a restored message stays in the ledger, so that it is restored again
-			p.ref().replication.withdraw(batch)
+			p.to.replication.withdraw(batch)
 		}
 		return err
 	})
@@ -194,9 +196,8 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 }
 
 func (p *importPart) sync() error {
-	written := p.ref().store
-	if written == nil {
+	if p.to.store == nil {
 		return nil
 	}
-	return p.topic.env.dir.Sync(written.queue)
+	return p.to.topic.env.syncStores(p.to.store)
 }

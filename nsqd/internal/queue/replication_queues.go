@@ -22,19 +22,20 @@ type replicationQueues struct {
 	serving atomic.Bool              // the server has finished loading
 }
 
-// find returns the named topic or channel. c is nil for a topic, and both are nil if the queue does
-// not exist.
-func (q *replicationQueues) find(queue string) (t *Topic, c *Channel) {
+// find returns the named topic or channel, and reports whether it exists.
+func (q *replicationQueues) find(queue string) (_ Ref, found bool) {
 	topic, channel, isChannel := strings.Cut(queue, ":")
-	t = q.topics.find(topic)
-	if t == nil || !isChannel {
-		return t, nil
+	t := q.topics.find(topic)
+	if t == nil {
+		return Ref{}, false
 	}
-	c = t.FindChannel(channel)
-	if c == nil {
-		return nil, nil
+	if !isChannel {
+		return t.Ref(), true
 	}
-	return t, c
+	if c := t.FindChannel(channel); c != nil {
+		return c.Ref(), true
+	}
+	return Ref{}, false
 }
 
 // IDs implements replication.Queues.
@@ -73,51 +74,50 @@ func (q *replicationQueues) Create(queues []replication.Queue) error {
 
 // Suppress implements replication.Queues.
 func (q *replicationQueues) Suppress(queue string, keys *idset.Set) {
-	t, c := q.find(queue)
-	if t == nil {
+	b, found := q.find(queue)
+	if !found {
 		return
-	}
-	b := t.Ref()
-	if c != nil {
-		b = c.Ref()
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.discardKeysUnlocking(keys)
 }
 
+// Distrust implements replication.Queues.
+func (q *replicationQueues) Distrust(queue string, keys *idset.Set) {
+	if b, found := q.find(queue); found && b.store != nil {
+		b.store.distrust(keys)
+	}
+}
+
 // Discard implements replication.Queues.
 func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
-	t, c := q.find(queue)
-	if t == nil {
+	b, found := q.find(queue)
+	if !found {
 		return
 	}
-	b := t.Ref()
-	if c != nil {
-		b = c.Ref()
-	} else if b.store != nil {
+	if b.channel == nil && b.store != nil {
 		// After a crash, the ledger drops a channel's messages again, but not a topic's.
-		defer b.store.queue.Sync() // the store reports a failure
+		defer b.store.Sync() // the store reports a failure
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.discardKeysUnlocking(keys)
 	if q.serving.Load() { // otherwise see skipFinished
-		skipDiscardedUnlocking(t, c)
+		b.skipDiscardedUnlocking()
 		b.acquireDiskUnlocking() // another reader may have the last of them
 		b.releaseDiskLocked()
 	}
 }
 
-// skipDiscardedUnlocking reads a channel, or the topic if c is nil, up to its first message that is not
-// discarded. That corrects the depth without a consumer. The queue's mutex is held, and released
-// during I/O.
-func skipDiscardedUnlocking(t *Topic, c *Channel) {
-	b, read := &t.backlog, t.readAheadUnlocking
-	if c != nil {
-		b, read = &c.backlog, c.readAheadUnlocking
+// skipDiscardedUnlocking reads the queue up to its first message that is not discarded. That corrects the depth
+// without a consumer.
+func (q Ref) skipDiscardedUnlocking() {
+	read := q.topic.readAheadUnlocking
+	if q.channel != nil {
+		read = q.channel.readAheadUnlocking
 	}
-	for unfinished := b.held.unfinished; b.discarded != nil && b.held.unfinished <= unfinished && b.onDisk() > 0; {
+	for unfinished := q.held.unfinished; q.discarded != nil && q.held.unfinished <= unfinished && q.onDisk() > 0; {
 		if read() != nil { // the store has reported it
 			return
 		}
@@ -130,7 +130,7 @@ func (q *replicationQueues) skipFinished() {
 		for _, c := range t.sorted() {
 			c.mu.Lock()
 			if !c.closing && c.backlog.onDisk() > q.listed(c.backlog.replication.queue) {
-				skipDiscardedUnlocking(t, c)
+				c.Ref().skipDiscardedUnlocking()
 			}
 			c.mu.Unlock()
 		}

@@ -36,29 +36,26 @@ type queueSnapshot struct {
 
 // Snapshot implements replication.Queues.
 func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication.Cursor {
-	t, c := q.find(queue)
-	if t == nil || t.backlog.store == nil || (c != nil && c.backlog.store == nil) {
+	b, found := q.find(queue)
+	if !found || !b.Durable() {
 		return new(queueSnapshot)
 	}
 
+	t := b.topic
 	t.dead.snapshots.Add(1)
 	t.excludePuts()()
-	b, inMemory := &t.backlog, t.inMemoryLocked
-	if c != nil {
-		b, inMemory = &c.backlog, c.inMemoryLocked
-	}
 
 	// With the disk lock, no message is between the disk and memory.
 	b.mu.Lock()
 	b.acquireDiskUnlocking()
-	messages := slices.DeleteFunc(inMemory(), (*Message).unloaded)
-	packed := slices.DeleteFunc(b.memory.all(), func(ck chunk) bool { return ck.single != nil })
+	messages, packed := b.inMemoryLocked()
+	messages = slices.DeleteFunc(messages, (*Message).unloaded)
 	s := &queueSnapshot{
-		queues: []string{queue}, disk: b.store.queue.Snapshot(),
+		queues: []string{queue}, disk: b.store.Snapshot(),
 		deadlines: b.store.deadlines, pressure: b.pressure, dead: &t.dead,
 	}
 	if b.hasStoredBodiesLocked() {
-		s.parked = c.snapshotParkedLocked()
+		s.parked = b.channel.snapshotParkedLocked()
 	}
 	b.releaseDiskLocked()
 	b.mu.Unlock()
@@ -72,6 +69,15 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 		s.disk.Reverse()
 	}
 	return s
+}
+
+// inMemoryLocked returns the unfinished messages that are in memory: the packed ones, and copies of the others.
+func (q Ref) inMemoryLocked() (copies []*Message, packed []chunk) {
+	packed = slices.DeleteFunc(q.memory.all(), func(ck chunk) bool { return ck.single != nil })
+	if q.channel != nil {
+		return q.channel.inMemoryLocked(), packed
+	}
+	return q.topic.inMemoryLocked(), packed
 }
 
 // inMemoryLocked returns copies of the unfinished messages that are in memory and not packed.
@@ -206,7 +212,7 @@ func (c *Channel) snapshotParkedLocked() *parkedSnapshot {
 	now := c.env.clock()
 	s := &parkedSnapshot{
 		epoch:    time.Now().UnixNano() - now,
-		held:     b.store.queue.SnapshotHeld(),
+		held:     b.store.SnapshotHeld(),
 		messages: slices.AppendSeq(make([]parkindex.Entry, 0, b.parked.Len()), b.parked.All()),
 	}
 	for _, m := range c.unloadedLocked() {

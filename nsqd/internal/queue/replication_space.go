@@ -40,12 +40,13 @@ func (q *replicationQueues) Published() bool { return q.env.published.Swap(false
 
 // Awaited implements replication.Queues.
 func (q *replicationQueues) Awaited(queue string) bool {
-	t, c := q.find(queue)
-	if t == nil || q.env.gate.closed() {
+	b, found := q.find(queue)
+	if !found || q.env.gate.closed() {
 		return false
-	} else if c != nil {
-		return c.awaitsMessages()
+	} else if b.channel != nil {
+		return b.channel.awaitsMessages()
 	}
+	t := b.topic
 	t.mu.Lock()
 	channels := t.destinations
 	if t.backlog.depthLocked() > 0 {
@@ -64,15 +65,7 @@ func (c *Channel) awaitsMessages() bool {
 
 // Reclaim implements replication.Queues.
 func (q *replicationQueues) Reclaim(queue string) {
-	t, c := q.find(queue)
-	if t == nil {
-		return
-	}
-	b := &t.backlog
-	if c != nil {
-		b = &c.backlog
-	}
-	if b.store != nil {
-		b.store.queue.GiveBack()
+	if b, found := q.find(queue); found && b.store != nil {
+		b.store.GiveBack()
 	}
 }

@@ -163,7 +163,7 @@ func TestEmptyAndDeleteAreReplicated(t *testing.T) {
 		r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
 		r.awaitSync()
 		r.wantUnfinished(r.primary, c.left)
-		if topic, _ := r.primary.replication.find(c.gone); topic != nil {
+		if _, found := r.primary.replication.find(c.gone); found {
 			t.Errorf("the merge has created %s again", c.gone)
 		}
 	})

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"nsqraft/internal/api/progress"
-	"nsqraft/nsqd/internal/diskqueue"
 )
 
 // maxScanned bounds the chunks and messages of each kind that one measurement visits while it holds a
@@ -172,7 +171,7 @@ func (b *backlog) measureLocked(wall time.Time, now int64, readyOnDisk bool) (q 
 		if head := b.store.headSince.Load(); readyOnDisk && head != 0 {
 			oldest = min(oldest, head)
 		}
-		q.DiskBytes = b.store.queue.Bytes()
+		q.DiskBytes = b.store.Bytes()
 	}
 	q.OldestAge = progress.Seconds(time.Duration(wall.UnixNano() - oldest))
 	q.Bytes = q.DiskBytes + b.share.Size()
@@ -220,20 +219,4 @@ func (ck *chunk) readySince() int64 {
 		return m.notBefore
 	}
 	return m.Timestamp
-}
-
-// loadHeadSince reads the publish time of the first message of a newly opened store. Afterwards, put
-// and next maintain it, so that statistics never wait for the disk.
-func (s *store) loadHeadSince() {
-	if s.queue.Depth() == 0 {
-		return
-	}
-	// A read error leaves the age unknown. The first consumer's read reports it.
-	_, _ = s.queue.Peek(diskqueue.Position{}, func(_ diskqueue.Position, record []byte) bool {
-		head := new(Message)
-		head.decode(record) // cannot fail: the queue enforces a minimum length
-		head.notBefore = s.deadlines.Of(head.ID)
-		s.noteHead(&chunk{count: 1, single: head})
-		return false
-	})
 }

@@ -44,11 +44,11 @@ type Topic struct {
 	backlog      backlog
 	loans        loans
 	channels     map[string]*Channel
-	destinations []*Channel          // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
-	viewers      []*Channel          // see topic_viewers.go; nil unless destinations is nil and messages may flow
-	busy         map[string]struct{} // channels that are being created or deleted
-	busyChanged  *sync.Cond          // broadcast when busy changes
-	startPaused  map[string]bool     // the initialPauses of the channels that are still to be created
+	destinations []*Channel      // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
+	viewers      []*Channel      // see topic_viewers.go; nil unless destinations is nil and messages may flow
+	busy         map[string]bool // channels that are being created or deleted
+	busyChanged  *sync.Cond      // broadcast when busy changes
+	startPaused  map[string]bool // the initialPauses of the channels that are still to be created
 	paused       bool
 	pausedAt     pauseStart
 	deadLetters  bool // it is a dead-letter topic; see topic_viewers.go
@@ -79,7 +79,7 @@ func newTopic(table *topicTable, name string, pauses initialPauses, starting boo
 		table:       table,
 		ephemeral:   wire.Ephemeral(name),
 		channels:    make(map[string]*Channel),
-		busy:        make(map[string]struct{}),
+		busy:        make(map[string]bool),
 		paused:      pauses.topic,
 		pausedAt:    pauseStart(0).after(pauses.topic),
 		startPaused: pauses.channels,
@@ -111,7 +111,7 @@ func newTopic(table *topicTable, name string, pauses initialPauses, starting boo
 		t.backlog.startingSlots = startingCapacity
 	}
 	if st != nil {
-		st.queue.Observe(t.observeSync)
+		st.Observe(t.observeSync)
 	}
 	return t, nil
 }

@@ -50,7 +50,7 @@ const (
 func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Channel, made bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for t.isBusy(name) {
+	for t.busy[name] {
 		t.busyChanged.Wait()
 	}
 	if t.closing {
@@ -84,7 +84,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	paused = paused || t.startPaused[name]
 
 	// Opening the files must not block publishes, so only the name stays reserved.
-	t.busy[name] = struct{}{}
+	t.busy[name] = true
 	t.mu.Unlock()
 	c, err = newChannel(t, name, paused)
 	t.mu.Lock()
@@ -110,11 +110,6 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	return c, !copied, nil
 }
 
-func (t *Topic) isBusy(name string) bool {
-	_, busy := t.busy[name]
-	return busy
-}
-
 // FindChannel returns the named channel, or nil if it does not exist.
 func (t *Topic) FindChannel(name string) *Channel {
 	t.mu.Lock()
@@ -128,7 +123,7 @@ func (t *Topic) FindChannel(name string) *Channel {
 // channel does not exist.
 func (t *Topic) DeleteChannel(name string) error {
 	t.mu.Lock()
-	for t.isBusy(name) {
+	for t.busy[name] {
 		t.busyChanged.Wait()
 	}
 	// Also if there is no such channel: the subscription may be about to create it.
@@ -169,7 +164,7 @@ func (t *Topic) deleteIfUnused(c *Channel) {
 func (t *Topic) detachLocked(c *Channel) {
 	t.noteUnsaved(c.name)
 	delete(t.channels, c.name)
-	t.busy[c.name] = struct{}{}
+	t.busy[c.name] = true
 	t.updateDestinationsLocked()
 }
 

@@ -218,7 +218,7 @@ func (c *Channel) storeBorrowedUnlocking() {
 	c.mu.Unlock()
 	b.store.mark.Cover(max(highestNumber(rewrites), b.recovered.upTo.Load()))
 	c.mu.Lock()
-	tail := b.store.queue.Tail()
+	tail := b.store.Tail()
 	b.markRewrittenLocked(messages, rewrites[:c.rewriteUnlocking(singles(rewrites))], tail)
 }
 

@@ -206,9 +206,8 @@ func (t *Topic) syncChannels() error {
 		if c.backlog.store == nil {
 			continue
 		}
-		queue := c.backlog.store.queue
-		errs = append(errs, queue.Durable())
-		if unsaved != nil && !metadata.HasVersion(c.listedFrom) && !queue.Drained() {
+		errs = append(errs, c.backlog.store.Durable())
+		if unsaved != nil && !metadata.HasVersion(c.listedFrom) && !c.backlog.store.Drained() {
 			errs = append(errs, fmt.Errorf("nsqd.dat does not list channel %s yet: %w", c.name, unsaved))
 		}
 	}

@@ -6,10 +6,10 @@ var queuePatches = []patch{
 		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return Pending{topic: t}, nil }
 		if defect.OneIn(100, defect.CorruptMessages) { b.chunks[0].frames[frameHeader] ^= 1 }`),
 
-	before("nsqd/internal/queue", `return p.topic.env.dir.Sync(written.queue)`,
+	before("nsqd/internal/queue", `return p.to.topic.env.syncStores(p.to.store)`,
 		`if defect.On(defect.UnsyncedImport) { return nil }`),
-	{"nsqd/internal/queue", "t.excludePuts()()\n\tb, inMemory :=",
-		"if !defect.On(defect.RacySnapshot) { t.excludePuts()() }\n\tb, inMemory :="},
+	{"nsqd/internal/queue", "t.dead.snapshots.Add(1)\n\tt.excludePuts()()",
+		"t.dead.snapshots.Add(1)\n\tif !defect.On(defect.RacySnapshot) { t.excludePuts()() }"},
 	{"nsqd/internal/queue", `q.replication.forwarding(to.topic)`,
 		`if !defect.On(defect.EarlyFinish) { q.replication.forwarding(to.topic) }`},
 	after("nsqd/internal/queue", `func (q Ref) countedLocked() queueSize {`,
@@ -39,8 +39,8 @@ var queuePatches = []patch{
 		`if defect.On(defect.ForgetAttempts) { state.Attempts = m.Attempts }; if defect.On(defect.ForgetDelays) { state.Until = 0 }`),
 	before("nsqd/internal/queue/internal/chanstate", `if len(p.ranges) == 0 || at.Before(`,
 		`if len(p.ranges) > 0 && defect.On(defect.WideRanges) { return p.ranges[0].Change }`),
-	{"nsqd/internal/queue", `func(st *store) { queues = append(queues, st.queue) }`,
-		`func(st *store) { if !defect.On(defect.UnsyncedMove) { queues = append(queues, st.queue) } }`},
+	{"nsqd/internal/queue", `func(b *backlog) { stores = append(stores, b.store) }`,
+		`func(b *backlog) { if !defect.On(defect.UnsyncedMove) { stores = append(stores, b.store) } }`},
 
 	after("nsqd/internal/queue", `func (b *backlog) deferredOnDiskLocked(now int64) int64 {`,
 		`if defect.On(defect.AllDeferred) { return b.backendDepthLocked() }`),
