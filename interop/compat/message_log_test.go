@@ -93,6 +93,17 @@ func TestMessageLogThatUpstreamHasIgnoredIsReplayed(t *testing.T) {
 	harness.NoBadFiles(t, data)
 }
 
+func TestMessageLogDoesNotRefillATopicThatUpstreamHasDeleted(t *testing.T) {
+	_, flags := killedWithMessageLog(t)
+	upstream := harness.StartNSQDWith(t, "stock", flags)
+	harness.MustSend(t, "POST", upstream.HTTP, "/topic/delete?topic=other", "")
+	upstream.MustStop()
+
+	d := harness.StartNSQDWith(t, "ours", flags)
+	d.Publish("other", "new")
+	wantDeliveredOnce(t, d, "other", "c", []string{"new"})
+}
+
 func TestUpstreamFindsTheSpilledBacklogAfterACrash(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()

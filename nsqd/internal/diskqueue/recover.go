@@ -655,3 +655,9 @@ func (q *Queue) removeStale(first int64) {
 		q.changedLocked() // the next round repeats the removal
 	}
 }
+
+// UnusedSegment returns a segment number after all those of a queue that is not open. It requires Options.Listed.
+func UnusedSegment(dir, name string, o Options) (int64, error) {
+	meta, err := newQueue(dir, name, o).readMeta()
+	return max(meta.firstUnused(), slices.Max(slices.Concat(o.Listed, []int64{-1}))+1), err
+}

@@ -85,8 +85,8 @@ func (l *Log) shareLocked(writes []Write) (memory, space int64) {
 }
 
 // Admit reserves memory and disk space for writes. After success, the caller must pass them to Append without waiting
-// for anything but a mutex. Admit fails while the log cannot commit, while the stream cannot be spilled, and if the
-// disk lacks the space to spill all runs.
+// for anything but a mutex. Admit fails while the log cannot commit. Apart from Config.Credit, it also fails while the
+// stream cannot be spilled, and if the disk lacks the space to spill all runs.
 func (s *Stream) Admit(writes []Write) (err error) {
 	l := s.log
 	l.mu.Lock()
@@ -97,18 +97,22 @@ func (s *Stream) Admit(writes []Write) (err error) {
 		if fileSize > l.reserved { // the growth of the log must not take the space of the spills
 			space += 2 * (fileSize + min(fileSize/4, maxGrowth) - l.reserved)
 		}
-		fits := l.owed+space <= l.free
+		var credit int64
+		if l.config.Credit != nil {
+			credit = l.config.Credit()
+		}
+		fits := l.owed+space <= l.free+credit
 
 		switch {
 		case l.closed:
 			return fs.ErrClosed
 		case l.failing:
 			err = l.awaitUnlocking(l.changes)
-		case s.failed:
+		case s.failed && credit == 0:
 			err = l.callUnlocking(s.Spill)
-		case l.mustWaitLocked(memory):
+		case l.mustWaitLocked(memory, credit):
 			err = l.callUnlocking(l.relieve)
-			if !l.mustWaitLocked(memory) {
+			if !l.mustWaitLocked(memory, credit) {
 				err = nil // the failure of another stream has left enough memory
 			}
 		case !measured && (!fits || time.Since(l.measured) > measureInterval):
@@ -130,9 +134,9 @@ func (s *Stream) Admit(writes []Write) (err error) {
 }
 
 // mustWaitLocked reports whether an append of new bodies with the given memory must wait for spills. The other channels
-// of a topic add no memory, and so need not wait for the first one.
-func (l *Log) mustWaitLocked(memory int64) bool {
-	return l.owed >= maxOwed || (memory > 0 && l.live >= l.config.Size)
+// of a topic add no memory, and so need not wait for the first one. A credit raises the bounds, because spills then fail.
+func (l *Log) mustWaitLocked(memory, credit int64) bool {
+	return l.owed >= maxOwed+credit || (memory > 0 && l.live >= l.config.Size+min(credit, l.config.Size))
 }
 
 // fillLocked returns how much of their bounds the runs take, from 0 to about 1.

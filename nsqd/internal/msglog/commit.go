@@ -151,6 +151,9 @@ func (l *Log) commitUnlocking(r *round, snapshot bool) error {
 		err = l.writer.append(c)
 	}
 	l.mu.Lock()
+	if err == nil && l.committed == 0 {
+		err = l.callUnlocking(l.config.Claim)
+	}
 	if err != nil {
 		return err
 	}
@@ -245,10 +248,7 @@ func (l *Log) snapshotSizeLocked(n int64) int64 {
 
 // prepare does what must be durable before a commit. l.writing is held.
 func (l *Log) prepare() error {
-	if !l.writer.ready { // the claim comes first, because a start must know that it has to recover a commit
-		if err := l.config.Claim(); err != nil {
-			return err
-		}
+	if !l.writer.ready {
 		return l.writer.open() // also syncs the directory
 	}
 	if !l.dirChanged.Swap(false) {

@@ -26,6 +26,7 @@
 //  4. A commit describes all streams and small files at one moment, and recovery applies all of it or none. A message
 //     that moves between queues is appended before it is released, so a crash can repeat it, but cannot lose it.
 //  5. The runs exceed Config.Size by at most one append. At that bound, appends wait for a spill or fail.
+//     Config.Credit can double the bound.
 //  6. Both log files have the space for a snapshot before an append is accepted. Releases can therefore be committed
 //     on a full disk.
 //  7. A failed round loses no change. The next round begins a generation in the other file, and appends fail until

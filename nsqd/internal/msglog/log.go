@@ -14,7 +14,7 @@ import (
 	"nsqraft/nsqd/internal/iolock"
 )
 
-// A Config describes a Log. All fields but Full are required.
+// A Config describes a Log. All fields but Full and Credit are required.
 type Config struct {
 	FS  datadir.FS
 	Dir string
@@ -34,11 +34,15 @@ type Config struct {
 	// CheckDir returns an error if Dir was deleted or replaced. The log then stores no file there.
 	CheckDir func() error
 
-	// Claim durably records that Dir needs Recover. It is called before the first commit, which fails with it.
+	// Claim durably records that Dir needs Recover. It is the last step of the first commit, which fails with it. A
+	// claimed log is therefore never empty, and has the result of Recovery.Relocate.
 	Claim func() error
 
 	// Full is the error of an append that lacks disk space. It must wrap syscall.ENOSPC, which nil stands for.
 	Full error
+
+	// Credit returns the bytes that the spills may lack on the disk without refusing an append. It must not block.
+	Credit func() int64
 
 	// Work runs the background I/O.
 	Work *diskwork.Scheduler
@@ -97,8 +101,8 @@ type changed struct {
 	small   []*smallFile
 }
 
-// New returns a Log that continues the recovered one, which must not be damaged. It does no I/O, so that a full disk
-// fails only commits.
+// New returns a Log that continues the recovered one, whose positions must describe the files. It does no I/O, so that
+// a full disk fails only commits.
 func New(c Config, r Recovery) *Log {
 	c.Dir = filepath.Clean(c.Dir)
 	l := &Log{FS: c.FS, config: c, streams: make(map[string]*Stream), small: make(map[string]*smallFile), failing: true, changes: 1}

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -275,6 +274,37 @@ func TestSharedBodiesOweABoundedSpace(t *testing.T) {
 	r.crash(false)
 }
 
+func TestCreditAdmitsAppendsWhileSpillsFail(t *testing.T) {
+	const size = 1 << 20
+	for name, tt := range map[string]struct{ streams, bytes int }{
+		"failed spill": {1, size / 4}, "full memory": {1, size}, "full budget of the spills": {maxOwed / size * 2, size / 2},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, body, credit := newRig(t, 1, size), strings.Repeat("b", tt.bytes), int64(0)
+			defer r.crash(false)
+			r.disk.Resize(1 << 40)
+			r.log.config.Credit = func() int64 { return credit }
+			r.log.config.Store = func(string, Position, [][]byte) error { return syscall.ENOSPC }
+			r.log.relieving.Lock() // the spills fail only after the last append
+			for i := 0; i < tt.streams && r.log.Owed() < maxOwed; i++ {
+				r.must(r.write(fmt.Sprint(i), body))
+			}
+			r.log.relieving.Unlock()
+			r.log.Stream("0").Spill() // fails
+			synctest.Wait()
+
+			if r.write("0", "refused") == nil {
+				t.Errorf("%s: an append without credit has succeeded", name)
+			}
+			credit = maxOwed
+			r.must(r.write("0", strings.Repeat("c", 2*size)))
+			if r.write("0", "refused") == nil {
+				t.Errorf("%s: the credit has more than doubled the memory", name)
+			}
+		})
+	}
+}
+
 func TestFileIsLoggedAgainAfterAnInterruptedRemoval(t *testing.T) {
 	r := newRig(t, 1, 1<<20)
 	r.must(r.commit("a", "removed"))
@@ -351,7 +381,7 @@ func TestDamageIsReportedAndCostsOnlyItsBlock(t *testing.T) {
 			r.disk.Overwrite(FileNames[0], tt.damage(r.disk.Contents()[FileNames[0]]))
 
 			recovery, err := Recover(r.mount, simdisk.Root)
-			if got := bytes.Join(maps.Collect(recovery.Unstored())["a"], nil); err != nil || !recovery.Damaged || string(got) != tt.want {
+			if got := bytes.Join(recovery.Unstored()["a"], nil); err != nil || !recovery.Damaged || string(got) != tt.want {
 				t.Errorf("recovered %q, damaged %v, error %v; want %q and damage", got, recovery.Damaged, err, tt.want)
 			}
 		})

@@ -4,22 +4,19 @@ import (
 	"bytes"
 	"errors"
 	"io/fs"
-	"iter"
-	"maps"
 	"path/filepath"
-	"slices"
 
 	"nsqraft/nsqd/internal/datadir"
 )
 
 // A Recovery is the last commit of a stored log. The zero value stands for a directory without a log.
 type Recovery struct {
-	// Damaged means that a part of a completed commit is unreadable. The positions may then be outdated, so only
-	// Unstored may be used.
+	// Damaged means that a part of a completed commit is unreadable. The positions may then be outdated, so New
+	// requires Relocate.
 	Damaged bool
 
 	id         uint64
-	generation uint64 // the highest in any block
+	generation uint64 // the highest in any block or end mark
 	file       int    // the file of the last commit
 	streams    map[string]*recoveredStream
 	small      map[string][]byte // nil for a removed file
@@ -36,26 +33,45 @@ type recoveredAppend struct {
 }
 
 // Found reports whether the directory had a log with at least one commit.
-func (r Recovery) Found() bool { return r.streams != nil }
+func (r Recovery) Found() bool { return r.generation > 0 }
 
-// Unstored yields the name of each stream with bytes that are neither released nor stored, and those bytes. It is
-// for a log whose positions no longer describe the files.
-func (r Recovery) Unstored() iter.Seq2[string, [][]byte] {
-	return func(yield func(string, [][]byte) bool) {
-		for _, name := range slices.Sorted(maps.Keys(r.streams)) {
-			s := r.streams[name]
-			var parts [][]byte
-			for _, a := range s.appends {
-				data := a.body.Data
-				if a.at.Segment == s.released.Segment {
-					data = data[min(max(0, s.released.Offset-a.at.Offset), int64(len(data))):]
-				}
-				if len(data) > 0 {
-					parts = append(parts, data)
-				}
+// Unstored returns the bytes of each stream that are neither released nor stored. It omits the streams that have none.
+func (r Recovery) Unstored() map[string][][]byte {
+	parts := make(map[string][][]byte)
+	for name, s := range r.streams {
+		for _, a := range s.appends {
+			if data := a.from(s.released); len(data) > 0 {
+				parts[name] = append(parts[name], data)
 			}
-			if len(parts) > 0 && !yield(name, parts) {
-				return
+		}
+	}
+	return parts
+}
+
+// from returns the bytes of the append from a position on. The position is not in a later segment.
+func (a recoveredAppend) from(p Position) []byte {
+	if a.at.Segment != p.Segment {
+		return a.body.Data
+	}
+	return a.body.Data[min(max(0, p.Offset-a.at.Offset), int64(len(a.body.Data))):]
+}
+
+// Relocate is for a log whose positions no longer describe the files. It moves the Unstored bytes of the given streams
+// to new positions, and forgets all else. count returns the number of messages in the rest of a partly released append.
+func (r *Recovery) Relocate(places map[string]Position, count func([]byte) int) {
+	old := r.streams
+	r.streams, r.small = make(map[string]*recoveredStream), nil
+	for name, at := range places {
+		s := new(recoveredStream)
+		r.streams[name] = s
+		for _, a := range old[name].appends {
+			data := a.from(old[name].released)
+			if len(data) < len(a.body.Data) {
+				a.body = &Body{Data: data, Messages: int64(count(data))}
+			}
+			if len(data) > 0 {
+				s.appends = append(s.appends, recoveredAppend{at, a.body})
+				at.Offset += int64(len(data))
 			}
 		}
 	}
@@ -101,6 +117,7 @@ func parse(files [2][]byte) (r Recovery) {
 		return r
 	}
 
+	r.generation = mark.generation
 	var blocks []block
 	var length int64
 	for i, b := range files {

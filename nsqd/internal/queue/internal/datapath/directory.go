@@ -90,7 +90,7 @@ func (d *Directory) Prepare(logMemory int64) error {
 		return err
 	}
 	d.crashes.synced = d.metadata.claim.needsRecovery() // unlike the crash file, this survives a power failure
-	if err := d.openLog(logMemory); err != nil {
+	if err := d.openLog(topics, logMemory); err != nil {
 		return err
 	}
 	if d.opts.Copies <= 1 { // before the reserve takes the free space

@@ -1,7 +1,6 @@
 package datapath
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"nsqraft/internal/fsutil"
@@ -18,7 +16,6 @@ import (
 	"nsqraft/nsqd/internal/msglog"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
-	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/redo"
 )
 
@@ -37,9 +34,9 @@ var retiredLog = logClaim{MessageLog: msglog.Format}
 // linger returns how long a periodic write waits for the commit of a publish.
 func (d *Directory) linger() time.Duration { return min(d.opts.SyncTimeout/80, 25*time.Millisecond) }
 
-// openLog recovers the logs of earlier processes, and starts a message log if the options require it. nsqd.dat was
-// read, and no queue is open. For memory, see Prepare.
-func (d *Directory) openLog(memory int64) error {
+// openLog recovers the logs of earlier processes, and starts a message log if the options require it. topics are
+// those in nsqd.dat, and no queue is open. For memory, see Prepare.
+func (d *Directory) openLog(topics []SavedTopic, memory int64) error {
 	dir := filepath.Clean(d.opts.DataPath)
 	size := min(cmp.Or(memory, maxLogSize), maxLogSize)
 	if total, err := d.base.TotalSpace(dir); err == nil && total > 0 {
@@ -49,10 +46,10 @@ func (d *Directory) openLog(memory int64) error {
 	var recovery msglog.Recovery
 	err := d.recoverRedo(dir)
 	if err == nil {
-		recovery, err = d.recoverLog(dir)
+		recovery, err = d.recoverLog(dir, topics)
 	}
 	syncs := options.SyncsPublishes(d.opts)
-	if err == nil && (syncs || d.metadata.claim == currentClaim) {
+	if err == nil && (syncs || d.hasAny(msglog.FileNames)) {
 		err = d.startLog(dir, size, recovery)
 	}
 	if err == nil && !syncs {
@@ -103,81 +100,76 @@ func (d *Directory) recoverRedo(dir string) (err error) {
 	return d.removeLog(logClaim{RedoLog: redo.Format}, redo.FileNames, suffix)
 }
 
-// recoverLog returns the message log that nsqd.dat claims. The positions in a stale or damaged log may not describe the
-// queue files, so its messages are appended to their queues instead.
-func (d *Directory) recoverLog(dir string) (msglog.Recovery, error) {
-	claim := d.metadata.claim
-	if claim == retiredLog {
-		return msglog.Recovery{}, d.removeLog(retiredLog, msglog.FileNames, "")
+// recoverLog returns the message log of an earlier process. It needs no disk space, so that consumers can free a full disk.
+func (d *Directory) recoverLog(dir string, topics []SavedTopic) (r msglog.Recovery, err error) {
+	if d.metadata.claim == retiredLog {
+		return r, d.removeLog(retiredLog, msglog.FileNames, "")
 	}
-	if claim != currentClaim && !d.hasAny(msglog.FileNames) {
-		return msglog.Recovery{}, nil
-	}
-
-	recovery, err := msglog.Recover(d.base, dir)
-	suffix := ""
+	claimed := d.metadata.claim == currentClaim
+	r, err = msglog.Recover(d.base, dir)
 	switch {
 	case err != nil:
-		return recovery, err
-	case recovery.Damaged:
-		d.log.Error("the message log is damaged; queuing the messages in its intact parts, which may repeat some; " +
-			"the others are lost unless a replica has them; its files get the suffix .bad")
-		d.disk.Health().Damaged()
-		suffix = ".bad"
-	case claim != currentClaim:
-		d.log.Warn("queuing the messages of a stale message log, which another program has ignored; some may be delivered twice")
-	case recovery.Found():
+		return r, err
+	case r.Damaged, claimed && !r.Found():
+		d.log.Error("the message log is damaged or missing; queuing the messages in its intact parts, which may repeat some; " +
+			"the others are lost unless a replica has them; copies of its files get the suffix .bad")
+		for _, name := range msglog.FileNames {
+			content, _ := datadir.ReadFile(d.base, d.Path(name)) // the copy of a missing file is empty
+			if bad := d.Path(name + ".bad"); datadir.WriteFile(d.base, bad, content) != nil {
+				d.base.Truncate(bad, 0) // an empty file needs no space, and still reports the damage
+			}
+		}
+		// The log stays stale until its next commit, because a crash in that commit could hide the damage.
+		if err := d.metadata.setClaim(logClaim{}); err != nil {
+			return r, err
+		}
+	case claimed:
 		d.log.Info("recovered the message log")
 		d.restored = true
-		return recovery, nil
-	default:
-		d.log.Warn("nsqd.dat refers to a message log that is missing or empty; " +
-			"if its files were deleted, the newest messages are lost unless a replica has them")
-		return recovery, nil
+		return r, nil
 	}
 
-	// A start that fails halfway would append the same messages again with each attempt.
-	var needed int64
-	for _, parts := range recovery.Unstored() {
-		needed += 4 * diskspace.BlockSize
-		for _, part := range parts {
-			needed += 5 * int64(len(part)) / 2 // the checksum of a small message is larger than the message
+	// Only another program drops the key "checksums". A queue that it does not list was deleted, because a publish
+	// waits until nsqd.dat lists its queues. A missing or restored nsqd.dat proves no deletion.
+	rewritten := !claimed && d.metadata.checksums.found == checksumsUnknown
+	listed := queueNames(topics)
+	unstored := r.Unstored()
+	if len(unstored) > 0 {
+		d.log.Warn("queuing the messages of a stale message log; some may be delivered twice")
+		files := d.listFiles()
+		d.segments, err = files.segments, files.err
+	}
+	places := make(map[string]msglog.Position)
+	for name := range unstored {
+		base := strings.TrimSuffix(name, ".dat") // a stream is named QUEUE.KIND or QUEUE.KIND.dat
+		if owner := strings.TrimSuffix(base, filepath.Ext(base)); rewritten && !listed[owner] {
+			d.log.Warn("discarding the logged messages of a topic or channel that was deleted", "queue", owner)
+		} else if err == nil {
+			places[name], err = d.endOf(name)
 		}
 	}
-	if free, err := d.base.FreeSpace(dir); err == nil && free < needed {
-		return msglog.Recovery{}, fmt.Errorf("%w: its messages may need %d more bytes", syscall.ENOSPC, needed-free)
-	}
-
-	d.segments = d.listFiles().segments
-	for name, parts := range recovery.Unstored() {
-		if err := d.appendUnstored(name, parts); err != nil {
-			return msglog.Recovery{}, err
-		}
-	}
-	return msglog.Recovery{}, d.removeLog(retiredLog, msglog.FileNames, suffix)
+	r.Relocate(places, diskqueue.CountFrames)
+	return r, err
 }
 
-// appendUnstored durably appends parts of the named stream to its queue or file, whatever that has.
-func (d *Directory) appendUnstored(name string, parts [][]byte) error {
+// endOf returns the position after the files of the named stream.
+func (d *Directory) endOf(name string) (end msglog.Position, err error) {
 	if queue, ok := strings.CutSuffix(name, diskqueue.StreamSuffix); ok {
-		q, err := diskqueue.Open(d.opts.DataPath, queue, d.diskQueueOptions(queue))
-		if err != nil {
-			return err
-		}
-		frames := bytes.Join(parts, nil)
-		return errors.Join(q.PutFrames(frames, diskqueue.CountFrames(frames)), q.Close())
+		end.Segment, err = diskqueue.UnusedSegment(d.opts.DataPath, queue, d.diskQueueOptions(queue))
+		return end, err
 	}
 
-	var size int64
-	if info, err := d.base.Stat(d.Path(name)); err == nil {
-		size = info.Size()
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return err
+	info, err := d.base.Stat(d.Path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return end, nil
+	} else if err != nil {
+		return end, err
 	}
+	end.Offset = info.Size()
 	if strings.HasSuffix(name, deferral.Suffix) { // a partial entry would misalign the others
-		size -= size % int64(deferral.EntrySize)
+		end.Offset -= end.Offset % int64(deferral.EntrySize)
 	}
-	return msglog.StoreFile(d.base, d.Path(name), size, parts)
+	return end, nil
 }
 
 // startLog makes a message log the file system of the queues.
@@ -188,8 +180,8 @@ func (d *Directory) startLog(dir string, size int64, recovery msglog.Recovery) e
 	}
 	d.messages = msglog.New(msglog.Config{
 		FS: d.base, Dir: dir, Size: size, MaxAge: d.opts.SyncTimeout, Linger: d.linger(), CheckDir: checkDir, Work: d.work,
-		Full:   datadir.FullError(d.base),
-		Claim:  func() error { return d.metadata.setClaim(currentClaim) },
+		Full: datadir.FullError(d.base), Credit: d.disk.MoveReserve().Credit,
+		Claim:  func() error { return cmp.Or(d.metadata.setClaim(currentClaim), d.base.SyncDir(dir)) }, // an earlier attempt may lack only that
 		Failed: func(err error) { d.disk.Health().Failed(logName, err) },
 		Store: func(name string, at msglog.Position, parts [][]byte) error {
 			if queue, ok := strings.CutSuffix(name, diskqueue.StreamSuffix); ok {

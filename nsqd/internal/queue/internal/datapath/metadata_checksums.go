@@ -143,20 +143,27 @@ func (d *Directory) recordUnlisted(files dataFiles) error {
 	if err = errors.Join(files.err, err); err != nil {
 		return err
 	}
-	unlisted := maps.Clone(files.segments)
-	for _, t := range topics {
-		delete(unlisted, t.Name)
-		for _, c := range t.Channels {
-			delete(unlisted, t.Name+":"+c.Name)
-		}
-	}
-	return parallel.Try(slices.Sorted(maps.Keys(unlisted)), func(name string) error {
+	listed := queueNames(topics)
+	unlisted := slices.DeleteFunc(slices.Sorted(maps.Keys(files.segments)), func(name string) bool { return listed[name] })
+	return parallel.Try(unlisted, func(name string) error {
 		q, err := d.OpenQueue(name, QueueHooks{})
 		if err != nil {
 			return err
 		}
 		return errors.Join(q.RecordUnchecked(), q.Close())
 	})
+}
+
+// queueNames returns the set of the disk queues of the topics and their channels.
+func queueNames(topics []SavedTopic) map[string]bool {
+	names := make(map[string]bool)
+	for _, t := range topics {
+		names[t.Name] = true
+		for _, c := range t.Channels {
+			names[t.Name+":"+c.Name] = true
+		}
+	}
+	return names
 }
 
 // beginChecksums changes the state to checksumsWritten if this server replicates. queues are those in

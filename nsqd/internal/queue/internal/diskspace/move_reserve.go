@@ -36,8 +36,9 @@ type MoveReserve struct {
 	reserve *Reserve     // may be nil
 	owed    func() int64 // see SetOwed; may be nil
 
-	file    reserveFile // its headroom is the full size, and spending counts the moves that use freed space
-	lacking atomic.Bool // the file is incomplete, because moves use its space or the disk is full
+	file    reserveFile  // its headroom is the full size, and spending counts the moves that use freed space
+	lacking atomic.Bool  // the file is incomplete, because moves use its space or the disk is full
+	debt    atomic.Int64 // the most bytes that the message log has lacked at the start of a move, while lacking
 }
 
 // newMoveReserve returns nil if the options turn the reserve off.
@@ -75,6 +76,15 @@ func (m *MoveReserve) SetOwed(owed func() int64) {
 	if m != nil {
 		m.owed = owed
 	}
+}
+
+// Credit is msglog.Config.Credit. A move pays for its own messages, but not for the space that another program has taken
+// from the message log. That can exceed the whole file. Publishes are refused meanwhile.
+func (m *MoveReserve) Credit() int64 {
+	if m == nil || m.file.spending.Load() == 0 {
+		return 0
+	}
+	return m.debt.Load()
 }
 
 // spare returns the free bytes that the messages in memory do not need. Unknown free space counts as unlimited.
@@ -122,6 +132,7 @@ func (m *MoveReserve) resize() (err error) {
 		err = m.remove()
 	}
 	if m.lacking.Swap(lacking) && !lacking {
+		m.debt.Store(0)
 		m.health.Succeeded(moveReserveName)
 	}
 	return err
@@ -188,12 +199,12 @@ func (m *MoveReserve) MakeRoom(messages, queues int, size func(n int) (each, sha
 	f := &m.file
 	end = m.beginSpending()
 	m.config.ReclaimSpace()
-	spare := m.spare()
+	spare := m.spare() + m.Credit()
 	for n > 1 && needed(n) > spare+f.size.Load() {
 		n /= 2
 	}
 	for spare < needed(n) && f.shrinkBy(RoundUp(needed(n)-spare), keepNothing) {
-		spare = m.spare()
+		spare = m.spare() + m.Credit()
 	}
 	return n, end
 }
@@ -208,6 +219,9 @@ func (m *MoveReserve) beginSpending() (end func()) {
 	defer f.resizing.Unlock()
 	f.spending.Add(1)
 	m.lacking.Store(true)
+	if m.owed != nil {
+		m.debt.Store(max(m.debt.Load(), -m.spare()))
+	}
 	return func() { f.spending.Add(-1) }
 }
 
