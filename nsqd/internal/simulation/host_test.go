@@ -40,6 +40,7 @@ type host struct {
 
 	stored, committed horizon  // a crash and a power failure undo no earlier response
 	observed          *process // belongs to observeHorizons
+	bypassed          int      // the messages that noteBypass has visited; guarded by ledger.mu
 
 	mu        sync.Mutex
 	disk      *simdisk.Disk

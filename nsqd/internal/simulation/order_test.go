@@ -80,9 +80,30 @@ func (w *world) observeTopicBacklog(h *host) {
 	}
 
 	rejects := w.production() // its size limit applies to all channels
-	if mayBypass := rejects || h.mayHoldDelivery(); mayBypass && p.topicBacklog() > 0 {
-		w.ledger.exemptFromOrder(bypassed, func(m *message, _ channel) bool { return m.origin == h })
+	if w.ledger.hasNewMessages(h) && (rejects || h.mayHoldDelivery()) && p.topicBacklog() > 0 {
+		w.ledger.noteBypass(h)
 	}
+}
+
+// noteBypass exempts the messages that were published to the host. It is frequent, so it visits each message once.
+func (l *ledger) noteBypass(h *host) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.messages[h.bypassed:] {
+		if m.origin == h {
+			for _, f := range m.fates {
+				f.unordered = bypassed
+			}
+		}
+	}
+	h.bypassed = len(l.messages)
+}
+
+// hasNewMessages reports whether noteBypass has anything to visit.
+func (l *ledger) hasNewMessages(h *host) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return h.bypassed < len(l.messages)
 }
 
 // mayHoldDelivery reports whether the host may be a primary that holds back delivery. Its topics pass on nothing then.

@@ -175,7 +175,7 @@ func (w *world) observe() {
 				w.disturb()
 			}
 			if free < lowSpace {
-				w.ledger.exemptFromOrder(bypassed, func(m *message, _ channel) bool { return m.origin == h })
+				w.ledger.noteBypass(h)
 			}
 			w.observeTopicBacklog(h)
 		}
