@@ -52,14 +52,38 @@ func ReplaceFile(fsys FS, path string, content []byte) error {
 	if _, err = f.Write(content); err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = fsys.Rename(f.Name(), path)
-	}
-	if err != nil {
-		fsys.Remove(f.Name()) // the first error is reported
+	if err = Install(fsys, f, path, err); err != nil {
 		return err
 	}
 	return fsys.SyncDir(filepath.Dir(path))
+}
+
+// Install closes a temporary file and renames it to path. written is the result of writing that file. After an error,
+// including that one, the file is removed instead.
+func Install(fsys FS, temporary File, path string, written error) error {
+	err := errors.Join(written, temporary.Close())
+	if err == nil {
+		err = fsys.Rename(temporary.Name(), path)
+	}
+	if err != nil {
+		fsys.Remove(temporary.Name()) // the first error is reported
+	}
+	return err
+}
+
+// IsBadSector reports whether err, the result of a read, is an I/O error of that file alone. While the whole
+// device is unreachable, every read fails, although no data is lost. The test is a synced write to a temporary file at
+// the path probe, because the page cache may answer a read.
+func IsBadSector(fsys FS, err error, probe string) bool {
+	if !errors.Is(err, syscall.EIO) {
+		return false
+	}
+	f, err := fsys.OpenFile(probe, os.O_RDWR|os.O_CREATE)
+	if err == nil {
+		_, err = f.WriteAt([]byte{0}, 0)
+		err = errors.Join(err, f.Sync(), f.Close(), fsys.Remove(probe))
+	}
+	return !errors.Is(err, syscall.EIO)
 }
 
 // SyncAndEvict prepares a file whose fsync may have failed, such as one of an earlier process. Reads then return

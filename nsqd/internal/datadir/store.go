@@ -18,6 +18,11 @@ import (
 // IsFull reports whether err means that the disk is full or the quota is exceeded.
 func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
+// IsShortage reports whether err is a shortage that may be temporary: of disk space or of file descriptors.
+func IsShortage(err error) bool {
+	return IsFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+}
+
 // RemoveIfExists removes a file, and returns nil if it does not exist.
 func RemoveIfExists(fsys FS, path string) error {
 	if err := fsys.Remove(path); !errors.Is(err, fs.ErrNotExist) {

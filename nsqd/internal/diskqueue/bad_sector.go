@@ -3,8 +3,8 @@ package diskqueue
 import (
 	"errors"
 	"fmt"
-	"os"
-	"syscall"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // maxStrikes is the number of errors of a bad sector at one position after which the rest of the
@@ -15,20 +15,9 @@ const maxStrikes = 3
 // errBadSector is wrapped by the error of a read that has failed maxStrikes times on a working device.
 var errBadSector = errors.New("the file has a bad sector")
 
-// badSector reports whether err, the result of a read, is an I/O error of that file alone. While the whole
-// device is unreachable, every read fails, although no data is lost. The test is a synced write, because
-// the page cache may answer a read.
+// badSector is datadir.IsBadSector for a file of the queue.
 func (q *Queue) badSector(err error) bool {
-	if !errors.Is(err, syscall.EIO) {
-		return false
-	}
-	name := q.name + ".diskqueue.probe.tmp"
-	f, err := q.dir.Open(name, os.O_RDWR|os.O_CREATE)
-	if err == nil {
-		_, err = f.WriteAt([]byte{0}, 0)
-		err = errors.Join(err, f.Sync(), f.Close(), q.dir.Remove(name))
-	}
-	return !errors.Is(err, syscall.EIO)
+	return err != nil && datadir.IsBadSector(q.dir.fs, err, q.dir.path(q.name+".diskqueue.probe.tmp"))
 }
 
 // retryRead calls read until it returns something other than the error of a bad sector, and at most

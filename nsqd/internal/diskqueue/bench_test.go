@@ -67,7 +67,7 @@ func BenchmarkNext200x200(b *testing.B) {
 		b.ReportAllocs()
 		b.ResetTimer()
 		for n := 0; n < b.N*batchSize; {
-			m, err := q.Next(batchSize, 1<<20)
+			m, err := nextReleased(q, batchSize, 1<<20)
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -123,7 +123,7 @@ func BenchmarkChecksums(b *testing.B) {
 						b.ResetTimer()
 						began = cpuTime(b)
 						for q.Depth() > 0 {
-							if _, err := q.Next(size.messages, 1<<20); err != nil {
+							if _, err := nextReleased(q, size.messages, 1<<20); err != nil {
 								b.Fatal(err)
 							}
 						}

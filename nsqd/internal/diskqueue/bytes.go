@@ -4,11 +4,7 @@ package diskqueue
 func (q *Queue) Bytes() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	from := q.head
-	if len(q.held) > 0 {
-		from = q.held[0].at
-	}
-	return q.bytesFromLocked(from)
+	return q.bytesFromLocked(q.releasedLocked())
 }
 
 func (q *Queue) bytesFromLocked(from position) (n int64) {

@@ -39,7 +39,7 @@ func hasHexID(head []byte) bool {
 }
 
 func checksumOptions(r *reports) Options {
-	return Options{Checksums: true, MinMessage: headerSize, Plausible: hasHexID, Hold: true, SyncEvery: -1, SyncTimeout: time.Hour, Failed: r.add}
+	return Options{Checksums: true, MinMessage: headerSize, Plausible: hasHexID, SyncEvery: -1, SyncTimeout: time.Hour, Failed: r.add}
 }
 
 func checksumName(n int) string { return fmt.Sprintf("t.diskqueue.%06d.crc", n) }

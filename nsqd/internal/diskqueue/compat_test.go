@@ -57,7 +57,7 @@ func TestFilesAreInterchangeableWithUpstream(t *testing.T) {
 				}
 				mustPut(t, q, messages...)
 				for len(got) < step.take {
-					batch, err := q.Next(step.take-len(got), 1<<20)
+					batch, err := nextReleased(q, step.take-len(got), 1<<20)
 					if err != nil || batch == nil {
 						t.Fatalf("max %d, turn %d: Next returned %v, %v; want messages", max, turn, batch, err)
 					}

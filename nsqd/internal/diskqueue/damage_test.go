@@ -37,7 +37,7 @@ func TestDamageReportsTheInvalidLength(t *testing.T) {
 		}
 		f.WriteAt([]byte(head), 0)
 		f.Close()
-		drain(t, q)
+		consume(t, q)
 		if d := damages(&r); len(d) != 1 || !strings.Contains(d[0].Reason, reason) {
 			t.Errorf("%q: got %v, want %q", head, d, reason)
 		}
@@ -112,7 +112,7 @@ func TestOpenReportsMissingDataOnce(t *testing.T) {
 				q := mustOpen(t, dir, o)
 				mustPut(t, q, m(0, 50)...)
 				for range 12 {
-					q.Next(1, 1)
+					nextReleased(q, 1, 1)
 				}
 				if err := q.Close(); err != nil {
 					t.Fatal(err)
@@ -147,7 +147,7 @@ func TestOpenReportsMissingDataOnce(t *testing.T) {
 				}
 				q = mustOpen(t, dir, o)
 				mustPut(t, q, "after")
-				want(t, drain(t, q), append(tt.left, "after"))
+				want(t, consume(t, q), append(tt.left, "after"))
 				if err := q.Close(); err != nil {
 					t.Fatal(err)
 				}
@@ -173,7 +173,7 @@ func TestTruncationBetweenMessagesIsReportedByTheReader(t *testing.T) {
 		q := mustOpen(t, dir, o)
 		all := numbered(0, 50)
 		mustPut(t, q, all...)
-		q.Next(2, 1000)
+		nextReleased(q, 2, 1000)
 		if err := q.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -182,7 +182,7 @@ func TestTruncationBetweenMessagesIsReportedByTheReader(t *testing.T) {
 		}
 		q = mustOpen(t, dir, o)
 		mustPut(t, q, "after", "and more") // in a new segment
-		got := drain(t, q)
+		got := consume(t, q)
 		left := append([]string{}, all[2:10*tt.segment+tt.keep]...)
 		want(t, got, append(append(left, all[10*(tt.segment+1):]...), "after", "and more"))
 		d := damages(&r)
@@ -192,7 +192,7 @@ func TestTruncationBetweenMessagesIsReportedByTheReader(t *testing.T) {
 		if err := q.Close(); err != nil {
 			t.Fatal(err)
 		}
-		drain(t, mustOpen(t, dir, o))
+		consume(t, mustOpen(t, dir, o))
 		if len(r.all()) != 1 {
 			t.Errorf("%v: after a restart, the reports are %v, want no new one", tt, r.all())
 		}

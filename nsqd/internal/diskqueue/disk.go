@@ -1,10 +1,7 @@
 package diskqueue
 
 import (
-	"cmp"
-	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -52,12 +49,7 @@ func (d directory) Size(name string) (int64, error) {
 }
 
 // Remove returns nil if the file does not exist.
-func (d directory) Remove(name string) error {
-	if err := d.fs.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
+func (d directory) Remove(name string) error { return datadir.RemoveIfExists(d.fs, d.path(name)) }
 
 func (d directory) Rename(from, to string) error { return d.fs.Rename(d.path(from), d.path(to)) }
 func (d directory) Link(from, to string) error   { return d.fs.Link(d.path(from), d.path(to)) }
@@ -87,21 +79,15 @@ func (d directory) Sync() error { return d.fs.SyncDir(d.root) }
 // replace atomically replaces the named file with what write writes. It need not sync the directory. It is called
 // in a round, because all calls share one temporary file.
 func (q *Queue) replace(name string, write func(file) error) error {
-	temporary := q.meta() + ".tmp"
-	f, err := q.dir.Open(temporary, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
+	f, err := q.dir.Open(q.meta()+".tmp", os.O_RDWR|os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return err
 	}
 	if err = write(f); err == nil {
 		err = f.Sync()
 	}
-	if err = cmp.Or(err, f.Close()); err == nil {
-		err = q.dir.Rename(temporary, name)
-	}
-	if err != nil {
-		q.dir.Remove(temporary) // the first error is reported
-	} else if q.Logged() { // logged positions must not become durable before it
-		err = q.dir.Sync()
+	if err = datadir.Install(q.dir.fs, f, q.dir.path(name), err); err == nil && q.Logged() {
+		err = q.dir.Sync() // logged positions must not become durable before it
 	}
 	return err
 }

@@ -22,8 +22,9 @@
 // # Terms
 //
 //   - A segment is one data file, and a frame is one message in it, with its length.
+//   - A Put is a call of PutFrames or PutShared.
 //   - The tail is the write position, and the head is the position of Next.
-//   - A message is held from Next until Release; see Options.Hold. The released position is that of the oldest held
+//   - A message is held from Next until Release, and stays on disk. The released position is that of the oldest held
 //     message, or else the head. The messages before it are consumed, and the next Open starts reading there.
 //   - The positions are the content of the meta file: the released position, the tail and the depth between them.
 //   - A sealed segment accepts no more messages. A rolled segment has a successor or was sealed, but is still open
@@ -52,7 +53,7 @@
 //
 //  1. It syncs the messages, and the directory if a segment is new. Unless an fsync fails, the meta file is
 //     therefore never ahead of the segments. If it is behind, Open scans the segments from the recorded tail.
-//  2. It waits until the new holder of the consumed messages has made them durable (Options.LetGo). The next
+//  2. It waits until the new holder of the consumed messages has made them durable (Options.MayLetGo). The next
 //     Open does not return the messages before the saved position, so that holder then has the only copy.
 //  3. It writes the gap files. Open recognizes a torn write only after the recorded tail, so it could not
 //     determine the cause of these gaps again.

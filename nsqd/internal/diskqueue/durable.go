@@ -44,9 +44,6 @@ func (q *Queue) Drained() bool {
 // letGo asks the new holder of the consumed messages whether the queue may forget them. It is called in
 // a round.
 func (q *Queue) letGo() error {
-	if q.o.LetGo != nil {
-		q.o.LetGo()
-	}
 	if q.o.MayLetGo == nil {
 		return nil
 	}

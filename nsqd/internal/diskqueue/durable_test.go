@@ -23,7 +23,7 @@ func TestDurableReportsAFailedSyncUntilItsMessagesAreConsumed(t *testing.T) {
 			if damaged {
 				os.Truncate(filepath.Join(dir, segmentName(0)), 0)
 			}
-			drain(t, q)
+			consume(t, q)
 			if err := q.Durable(); (err != nil) != damaged {
 				t.Fatalf("after consuming the queue: got %v, want an error: %t", err, damaged)
 			}
@@ -39,12 +39,12 @@ func TestConsumedMessagesStayWhileMayLetGoFails(t *testing.T) {
 	dir := t.TempDir()
 	q := mustOpen(t, dir, Options{MaxBytesPerFile: 16, SyncEvery: -1, SyncTimeout: 1 << 50, MayLetGo: func() error { return refusal }})
 	mustPut(t, q, "a", "b", "c", "d", "e")
-	drain(t, q)
+	consume(t, q)
 	q.GiveBack()
 	if err := q.flush(false); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("got %v, want EIO", err)
 	}
-	want(t, drain(t, mustOpen(t, crash(t, dir), Options{})), []string{"a", "b", "c", "d", "e"})
+	want(t, consume(t, mustOpen(t, crash(t, dir), Options{})), []string{"a", "b", "c", "d", "e"})
 
 	q.mu.Lock()
 	round := q.beginUnlocking() // excludes a background round
@@ -54,11 +54,11 @@ func TestConsumedMessagesStayWhileMayLetGoFails(t *testing.T) {
 	if err := q.flush(false); err != nil {
 		t.Fatal(err)
 	}
-	want(t, drain(t, mustOpen(t, crash(t, dir), Options{})), nil)
+	want(t, consume(t, mustOpen(t, crash(t, dir), Options{})), nil)
 }
 
 func TestFailedFsyncOfARewriteKeepsTheEarlierRecord(t *testing.T) {
-	q, d, dir := openFaulty(t, Options{Hold: true, SyncEvery: -1, SyncTimeout: 1 << 50})
+	q, d, dir := openFaulty(t, Options{SyncEvery: -1, SyncTimeout: 1 << 50})
 	mustPut(t, q, "a")
 	_, err := q.Next(1, 1<<20)
 	if err := errors.Join(err, q.SyncPositions()); err != nil {

@@ -195,14 +195,14 @@ func TestFailedPutLeavesNoMessages(t *testing.T) {
 				}
 				q = mustOpen(t, dir, o)
 				if len(faults) == 1 {
-					want(t, drain(t, q), all)
+					want(t, consume(t, q), all)
 					noBad(t, dir)
 					return
 				}
 				// After a failed truncation, the next process sees the remains as damage, and delivers any whole
 				// message in them.
 				var left []string
-				for _, m := range drain(t, q) {
+				for _, m := range consume(t, q) {
 					if m != "message 000500" {
 						left = append(left, m)
 					}
@@ -222,12 +222,12 @@ func TestFailedReadKeepsTheReadPosition(t *testing.T) {
 		mustPut(t, q, "a", "b")
 		d.set(tt.op, tt.err)
 		for range 2 {
-			if _, err := q.Next(1, 1); !errors.Is(err, tt.err) {
+			if _, err := nextReleased(q, 1, 1); !errors.Is(err, tt.err) {
 				t.Fatalf("got %v, want %v", err, tt.err)
 			}
 		}
 		d.set(tt.op, nil)
-		want(t, drain(t, q), []string{"a", "b"})
+		want(t, consume(t, q), []string{"a", "b"})
 		noBad(t, dir)
 	}
 }
@@ -237,14 +237,14 @@ func TestBadSectorLosesOnlyItsSegment(t *testing.T) {
 	mustPut(t, q, numbered(0, 4)...)
 	d.set("read", syscall.EIO)
 	for range maxStrikes - 1 {
-		q.Next(1, 1)
+		nextReleased(q, 1, 1)
 	}
 	d.fault["read"] = syscall.EIO
-	if _, err := q.Next(1, 1); err == nil {
+	if _, err := nextReleased(q, 1, 1); err == nil {
 		t.Fatal("the read of the next segment succeeded, want an error")
 	}
 	d.set("read", nil)
-	want(t, drain(t, q), numbered(2, 4))
+	want(t, consume(t, q), numbered(2, 4))
 	if _, err := os.Stat(filepath.Join(dir, segmentName(0)+".bad")); err != nil {
 		t.Fatal(err)
 	}
@@ -261,13 +261,13 @@ func TestUnreachableDeviceLosesNothing(t *testing.T) {
 		t.Fatalf("the snapshot returned %v, want an I/O error", err)
 	}
 	for range 3 * maxStrikes {
-		if _, err := q.Next(1, 1); !errors.Is(err, syscall.EIO) {
+		if _, err := nextReleased(q, 1, 1); !errors.Is(err, syscall.EIO) {
 			t.Fatalf("got %v, want an I/O error", err)
 		}
 	}
 	d.set("read", nil)
 	d.set("sync", nil)
-	want(t, drain(t, q), numbered(0, 4))
+	want(t, consume(t, q), numbered(0, 4))
 	noBad(t, dir)
 }
 
@@ -275,7 +275,7 @@ func TestFailedRemovalIsRepeated(t *testing.T) {
 	q, d, dir := openFaulty(t, Options{MaxBytesPerFile: 40})
 	mustPut(t, q, numbered(0, 4)...)
 	d.set("remove", syscall.EIO)
-	drain(t, q)
+	consume(t, q)
 	q.flush(false)
 	first := filepath.Join(dir, segmentName(0))
 	if _, err := os.Stat(first); err != nil {
@@ -300,7 +300,7 @@ func TestSegmentOfAFailedPutIsRemovedAfterLaterOnes(t *testing.T) {
 	d.set("write", nil)
 	mustPut(t, q, numbered(0, 2)...)
 	d.set("remove", nil)
-	want(t, drain(t, q), numbered(0, 2))
+	want(t, consume(t, q), numbered(0, 2))
 	if err := q.flush(false); err != nil {
 		t.Fatal(err)
 	}
@@ -352,7 +352,7 @@ func TestOpenRemovesConsumedSegments(t *testing.T) {
 				q, d, dir := openFaulty(t, o)
 				mustPut(t, q, numbered(0, 4)...)
 				d.set("remove", syscall.EIO)
-				drain(t, q)
+				consume(t, q)
 				q.Close()
 				for _, n := range c.removed {
 					if err := os.Remove(filepath.Join(dir, q.file(n))); err != nil {
@@ -413,7 +413,7 @@ func TestReleaseWhileAnIdleQueueClosesItsFilesIsSaved(t *testing.T) {
 			if time.Now().After(idle) {
 				release()
 			}
-		}}, dir, Options{Hold: true, SyncTimeout: time.Second})
+		}}, dir, Options{SyncTimeout: time.Second})
 		must(t, err)
 		defer q.Close()
 		mustPut(t, q, "a")
@@ -446,7 +446,7 @@ func TestFailedFsyncStartsTheNextSegment(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, segmentName(1))); err != nil {
 		t.Fatal(err)
 	}
-	want(t, drain(t, q), []string{"a", "b", "c"})
+	want(t, consume(t, q), []string{"a", "b", "c"})
 }
 
 // All puts that arrive during an fsync share the next one.
@@ -477,7 +477,7 @@ func TestReadingFreesAFullDisk(t *testing.T) {
 	q, d, dir := openFaulty(t, Options{MaxBytesPerFile: 100, SyncTimeout: time.Hour})
 	mustPut(t, q, numbered(0, 50)...)
 	d.set("meta", syscall.ENOSPC)
-	drain(t, q)
+	consume(t, q)
 	if err := q.flush(false); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("got %v, want ENOSPC", err)
 	}
@@ -486,104 +486,100 @@ func TestReadingFreesAFullDisk(t *testing.T) {
 	}
 	mustPut(t, q, "last")
 	d.set("meta", nil)
-	want(t, drain(t, mustOpen(t, crash(t, dir), Options{})), []string{"last"})
+	want(t, consume(t, mustOpen(t, crash(t, dir), Options{})), []string{"last"})
 }
 
 // The test also simulates a crash before each change of a file.
 func TestQueueRecoversAfterFillingTheDisk(t *testing.T) {
 	for _, segment := range []int64{100, 1 << 20} {
-		for _, hold := range []bool{false, true} {
-			for _, first := range []string{"put", "positions"} {
-				t.Run(fmt.Sprintf("%d/%v/%s", segment, hold, first), func(t *testing.T) {
-					o := Options{MaxBytesPerFile: segment, MinMessage: 1, Hold: hold, SyncTimeout: time.Hour}
-					q, d, dir := openFaulty(t, o)
-					mustPut(t, q, "early")
+		for _, first := range []string{"put", "positions"} {
+			t.Run(fmt.Sprintf("%d/%s", segment, first), func(t *testing.T) {
+				o := Options{MaxBytesPerFile: segment, MinMessage: 1, SyncTimeout: time.Hour}
+				q, d, dir := openFaulty(t, o)
+				mustPut(t, q, "early")
+				if err := q.flush(false); err != nil {
+					t.Fatal(err)
+				}
+				d.space = 2000
+				var all []string
+				for i := 0; ; i++ {
+					m := fmt.Sprintf("message %06d", i)
+					if err := q.Put([]byte(m)); errors.Is(err, syscall.ENOSPC) {
+						break
+					} else if err != nil {
+						t.Fatal(err)
+					}
+					all = append(all, m)
+				}
+				d.space = d.used() // not even the positions fit
+				all = append([]string{"early"}, all...)
+				var got []string
+				for len(got) < len(all)-1 {
+					messages, err := q.Next(1, 1)
+					if err != nil {
+						t.Fatal(err)
+					}
+					got = append(got, string(messages[0]))
+				}
+				// Held messages still occupy their space.
+				if err := q.Put([]byte("no room")); !errors.Is(err, syscall.ENOSPC) {
+					t.Fatalf("got %v, want ENOSPC", err)
+				}
+				q.Release(int64(len(got)))
+				want(t, append(got, drain(t, q)...), all)
+				q.Release(1)
+
+				var crashed []string
+				d.step = func() { crashed = append(crashed, crash(t, dir)) }
+				if first == "positions" {
 					if err := q.flush(false); err != nil {
 						t.Fatal(err)
 					}
-					d.space = 2000
-					var all []string
-					for i := 0; ; i++ {
-						m := fmt.Sprintf("message %06d", i)
-						if err := q.Put([]byte(m)); errors.Is(err, syscall.ENOSPC) {
-							break
-						} else if err != nil {
-							t.Fatal(err)
-						}
-						all = append(all, m)
-					}
-					d.space = d.used() // not even the positions fit
-					all = append([]string{"early"}, all...)
-					var got []string
-					for len(got) < len(all)-1 {
-						messages, err := q.Next(1, 1)
-						if err != nil {
-							t.Fatal(err)
-						}
-						got = append(got, string(messages[0]))
-					}
-					if hold {
-						// Held messages still occupy their space.
-						if err := q.Put([]byte("no room")); !errors.Is(err, syscall.ENOSPC) {
-							t.Fatalf("got %v, want ENOSPC", err)
-						}
-						q.Release(int64(len(got)))
-					}
-					want(t, append(got, drain(t, q)...), all)
-					q.Release(1)
-
-					var crashed []string
-					d.step = func() { crashed = append(crashed, crash(t, dir)) }
-					if first == "positions" {
-						if err := q.flush(false); err != nil {
-							t.Fatal(err)
+				}
+				mustPut(t, q, "last")
+				d.step = nil
+				if len(crashed) < 4 {
+					t.Fatalf("%d crashes were simulated, want at least 4", len(crashed))
+				}
+				check := func(dir string, must ...string) {
+					t.Helper()
+					var r reports
+					o := o
+					o.Failed = r.add
+					q := mustOpen(t, dir, o)
+					left := drain(t, q)
+					for _, m := range left {
+						if m != "last" && !slices.Contains(all, m) {
+							t.Errorf("got %q, which was never written", m)
 						}
 					}
-					mustPut(t, q, "last")
-					d.step = nil
-					if len(crashed) < 4 {
-						t.Fatalf("%d crashes were simulated, want at least 4", len(crashed))
-					}
-					check := func(dir string, must ...string) {
-						t.Helper()
-						var r reports
-						o := o
-						o.Failed = r.add
-						q := mustOpen(t, dir, o)
-						left := drain(t, q)
-						for _, m := range left {
-							if m != "last" && !slices.Contains(all, m) {
-								t.Errorf("got %q, which was never written", m)
-							}
-						}
-						for _, m := range must {
-							if !slices.Contains(left, m) {
-								t.Errorf("%q is missing", m)
-							}
-						}
-						if len(r.all()) > 0 {
-							t.Errorf("reported %v, want nothing", r.all())
-						}
-						mustPut(t, q, "afterwards")
-						want(t, drain(t, q), []string{"afterwards"})
-						q.Release(1 << 20)
-						q.Close()
-						noBad(t, dir)
-						if files, _ := filepath.Glob(filepath.Join(dir, "*.0*.dat")); len(files) > 1 {
-							t.Errorf("the segments %q remain, want at most one", files)
+					for _, m := range must {
+						if !slices.Contains(left, m) {
+							t.Errorf("%q is missing", m)
 						}
 					}
-					for _, dir := range crashed {
-						check(dir)
+					if len(r.all()) > 0 {
+						t.Errorf("reported %v, want nothing", r.all())
 					}
-					check(crash(t, dir), "last")
-					if d.used() > 200 { // a small segment may stay
-						t.Errorf("%d bytes remain, want at most 200", d.used())
+					mustPut(t, q, "afterwards")
+					want(t, drain(t, q), []string{"afterwards"})
+					q.Release(1 << 20)
+					q.Close()
+					noBad(t, dir)
+					if files, _ := filepath.Glob(filepath.Join(dir, "*.0*.dat")); len(files) > 1 {
+						t.Errorf("the segments %q remain, want at most one", files)
 					}
-					mustPut(t, q, numbered(0, 50)...)
-					want(t, drain(t, q), append([]string{"last"}, numbered(0, 50)...))
-				})
-			}
+				}
+				for _, dir := range crashed {
+					check(dir)
+				}
+				check(crash(t, dir), "last")
+				if d.used() > 200 { // a small segment may stay
+					t.Errorf("%d bytes remain, want at most 200", d.used())
+				}
+				mustPut(t, q, numbered(0, 50)...)
+				want(t, drain(t, q), append([]string{"last"}, numbered(0, 50)...))
+			})
 		}
 	}
 }

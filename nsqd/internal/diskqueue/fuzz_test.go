@@ -24,13 +24,13 @@ func FuzzOpen(f *testing.F) {
 			}
 		}
 		q := mustOpen(t, dir, Options{MaxBytesPerFile: 200, MinMessage: 22, MaxMessage: 100, Plausible: plausible, SyncEvery: -1})
-		for _, m := range drain(t, q) {
+		for _, m := range consume(t, q) {
 			if len(m) < 22 || len(m) > 100 || !plausible([]byte(m)) {
 				t.Fatalf("got the invalid message %q", m)
 			}
 		}
 		mustPut(t, q, message(7), message(8))
-		want(t, drain(t, q), []string{message(7), message(8)})
+		want(t, consume(t, q), []string{message(7), message(8)})
 		if err := q.Close(); err != nil {
 			t.Fatal(err)
 		}

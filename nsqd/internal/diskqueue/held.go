@@ -78,28 +78,6 @@ func (q *Queue) HeldBefore(p Position) int64 {
 	return run.number + int64(n) - q.held[0].number
 }
 
-// SnapshotHeld is Snapshot for the held messages.
-func (q *Queue) SnapshotHeld() *Snapshot {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	s := &Snapshot{q: q, depth: q.holding}
-	from := q.releasedLocked()
-	for _, segment := range q.segments[q.indexLocked(from.segment):q.indexLocked(q.head.segment+1)] {
-		e := &extent{segment: segment, to: segment.size}
-		if segment.number == from.segment {
-			e.from = from.offset
-		}
-		if segment.number == q.head.segment {
-			e.to = q.head.offset
-		}
-		if e.from < e.to {
-			s.extents = append(s.extents, e)
-			segment.extents = append(segment.extents, e)
-		}
-	}
-	return s
-}
-
 // Reread returns the messages at the given records, each in an allocation of its own. A message is nil
 // if it is corrupt or its file is gone; unless it was released meanwhile, that is reported as in Next.
 // After an error, Reread may be called again. It blocks no other operation.

@@ -9,7 +9,7 @@ import (
 )
 
 func TestHeldMessagesCanBeReadAgain(t *testing.T) {
-	q := mustOpen(t, t.TempDir(), Options{MaxBytesPerFile: 200, Hold: true, SyncEvery: -1})
+	q := mustOpen(t, t.TempDir(), Options{MaxBytesPerFile: 200, SyncEvery: -1})
 	all := numbered(0, 100)
 	mustPut(t, q, all...)
 	r := seeded.Rand(t, 1, 0)
@@ -57,7 +57,7 @@ func TestRereadReportsDamage(t *testing.T) {
 	} {
 		var reported reports
 		dir := t.TempDir()
-		q := mustOpen(t, dir, Options{MaxBytesPerFile: 5, Hold: true, Failed: reported.add})
+		q := mustOpen(t, dir, Options{MaxBytesPerFile: 5, Failed: reported.add})
 		mustPut(t, q, "a", "b", "c")
 		drain(t, q)
 		if err := damage(filepath.Join(dir, segmentName(1))); err != nil {

@@ -45,7 +45,7 @@ func newLoggedRig(t *testing.T, rng *rand.Rand, logSize, maxBytesPerFile int64) 
 		Rand: seeded.Rand(t, rng.Uint64(), 0),
 	})}
 	r.options = Options{
-		MaxBytesPerFile: maxBytesPerFile, MinMessage: headerSize, SyncEvery: -1, Hold: true, Checksums: true, Restored: true,
+		MaxBytesPerFile: maxBytesPerFile, MinMessage: headerSize, SyncEvery: -1, Checksums: true, Restored: true,
 		Plausible: func(head []byte) bool { return head[0] == '0' },
 		Failed: func(err error) {
 			if d, ok := errors.AsType[*Damage](err); ok {

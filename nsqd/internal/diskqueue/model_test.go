@@ -24,9 +24,9 @@ func TestQueueIsAFIFO(t *testing.T) {
 		o := Options{
 			MaxBytesPerFile: rapid.SampledFrom([]int64{40, 100, 131, 100000}).Draw(t, "max"),
 			MinMessage:      22, MaxMessage: 100,
-			Hold: rapid.Bool().Draw(t, "hold"), SyncEvery: -1,
+			SyncEvery: -1,
 		}
-		if o.Hold {
+		if rapid.Bool().Draw(t, "budget") {
 			o.Budget = new(Budget)
 		}
 		var r reports
@@ -85,16 +85,11 @@ func TestQueueIsAFIFO(t *testing.T) {
 					}
 					taken++
 				}
-				if !o.Hold {
-					released = taken
-				}
 			},
 			"release": func(t *rapid.T) {
-				if o.Hold {
-					n := rapid.IntRange(0, taken-released).Draw(t, "n")
-					q.Release(int64(n))
-					released += n
-				}
+				n := rapid.IntRange(0, taken-released).Draw(t, "n")
+				q.Release(int64(n))
+				released += n
 			},
 			"sync": func(t *rapid.T) {
 				if err := q.Sync(); err != nil {

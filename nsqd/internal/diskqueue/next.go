@@ -214,9 +214,7 @@ func appendMessages(messages [][]byte, frames []byte, lengths []int32) [][]byte 
 func (q *Queue) consumeLocked(s *segment, head position, to int64) {
 	q.head.offset = to
 	q.uncountLocked(s, int64(len(q.lengths)))
-	if q.o.Hold {
-		q.holdLocked(head, to, q.lengths)
-	}
+	q.holdLocked(head, to, q.lengths)
 	q.advanceLocked()
 	q.changedLocked()
 	if q.o.Budget != nil && !q.Logged() && q.head == q.tailLocked() {
@@ -474,7 +472,7 @@ func (q *Queue) count(s *segment, from, to int64) (int64, error) {
 
 // Release releases the oldest n messages that Next has returned and that are still held, or all of
 // them if there are fewer. The next Open does not return them again, and a segment is removed once
-// all its messages are released. It requires Options.Hold.
+// all its messages are released.
 func (q *Queue) Release(n int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 
 func TestRefusedReadKeepsTheMessageAndNoBuffer(t *testing.T) {
 	for _, size := range []int{100, smallRead, 4 * windowSize} {
-		q := mustOpen(t, t.TempDir(), Options{Hold: true, SyncEvery: -1})
+		q := mustOpen(t, t.TempDir(), Options{SyncEvery: -1})
 		message := strings.Repeat("m", size)
 		mustPut(t, q, message)
 

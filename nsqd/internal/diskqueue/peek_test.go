@@ -32,7 +32,7 @@ func TestPeekResumesAtEveryPosition(t *testing.T) {
 				t.Fatalf("message %d after %d reads: damaged %v, unread %v", i, read, damaged, q.IsUnread(at[i]))
 			}
 		}
-		if _, err := q.Next(1, 1); err != nil {
+		if _, err := nextReleased(q, 1, 1); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -27,37 +27,14 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 // maxPooled is the capacity in bytes of the largest buffer that is kept for the next Put.
 const maxPooled = 1 << 20
 
-// Put appends messages in one write, and does not retain the slices. After an error, none of them
-// is in the queue. The exception is a failed fsync with SyncEvery 1: the messages are then queued,
-// but may be lost in a crash.
+// PutFrames appends n messages in one write, and does not retain frames. Each message is preceded by its length as a
+// big-endian int32. After an error, none of them is in the queue. The exception is a failed fsync with SyncEvery 1:
+// the messages are then queued, but may be lost in a crash.
 //
-// If the disk is full, Put removes released segments before it gives up, including the last segment
+// If the disk is full, PutFrames removes released segments before it gives up, including the last segment
 // of a drained queue.
 //
-// Put is safe for concurrent use.
-func (q *Queue) Put(messages ...[]byte) error {
-	if len(messages) == 0 {
-		return nil
-	}
-	pooled := buffers.Get().(*[]byte)
-	frames := (*pooled)[:0]
-	for _, m := range messages {
-		if err := q.checkLength(len(m)); err != nil {
-			return err
-		}
-		frames = binary.BigEndian.AppendUint32(frames, uint32(len(m)))
-		frames = append(frames, m...)
-	}
-	err := q.put(frames, int64(len(messages)))
-	if cap(frames) <= maxPooled {
-		*pooled = frames
-		buffers.Put(pooled)
-	}
-	return err
-}
-
-// PutFrames is like Put for n messages that are already encoded, each preceded by its length as a
-// big-endian int32.
+// PutFrames is safe for concurrent use.
 func (q *Queue) PutFrames(frames []byte, n int) error {
 	if err := q.checkFrames(frames, n); err != nil || n == 0 {
 		return err
@@ -73,8 +50,9 @@ func (q *Queue) checkFrames(frames []byte, n int) error {
 			return fmt.Errorf("put to disk queue %s: %d trailing bytes after the last message", q.name, len(rest))
 		}
 		length := int(int32(binary.BigEndian.Uint32(rest)))
-		if err := q.checkLength(length); err != nil {
-			return err
+		if length < q.o.MinMessage || length > q.o.MaxMessage {
+			return fmt.Errorf("put to disk queue %s: message size %d is outside the allowed range of %d to %d bytes",
+				q.name, length, q.o.MinMessage, q.o.MaxMessage)
 		}
 		if length > len(rest)-prefix {
 			return fmt.Errorf("put to disk queue %s: a message declares %d bytes but has only %d", q.name, length, len(rest)-prefix)
@@ -83,14 +61,6 @@ func (q *Queue) checkFrames(frames []byte, n int) error {
 	}
 	if found != n {
 		return fmt.Errorf("put to disk queue %s: found %d messages, expected %d", q.name, found, n)
-	}
-	return nil
-}
-
-func (q *Queue) checkLength(n int) error {
-	if n < q.o.MinMessage || n > q.o.MaxMessage {
-		return fmt.Errorf("put to disk queue %s: message size %d is outside the allowed range of %d to %d bytes",
-			q.name, n, q.o.MinMessage, q.o.MaxMessage)
 	}
 	return nil
 }
@@ -172,17 +142,6 @@ type piece struct {
 // Readers and rounds see only the segments and sizes in q.segments, which change after the last write has
 // succeeded. No reader or position therefore refers to the frames of a failed append, and undo can remove them.
 func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err error) {
-	if q.o.Admit != nil {
-		size := int64(len(frames))
-		if q.o.Checksums {
-			size += n * entrySize
-		}
-		done, err := q.o.Admit(size)
-		if err != nil {
-			return nil, 0, err
-		}
-		defer done()
-	}
 	q.writing.Lock()
 	defer q.writing.Unlock()
 

@@ -39,25 +39,15 @@ type Options struct {
 	// its messages and positions.
 	SyncTimeout time.Duration
 
-	// Hold keeps messages that Next returned on disk until Release.
-	Hold bool
-
-	// Budget, if not nil, limits the disk space of released messages. It requires Hold. The queues of
+	// Budget, if not nil, limits the disk space of released messages. The queues of
 	// a Budget also share 8 MiB of memory, from which Next serves the readers that keep up.
 	Budget *Budget
 
-	// LetGo, if not nil, is called before a read position is saved that may be past consumed
-	// messages: those read or, with Hold, released. Their new holder must have made them durable
-	// when LetGo returns. It must not call the queue.
-	LetGo func()
-
-	// MayLetGo is like LetGo, but can refuse. After an error, the queue keeps its saved position and its
-	// files, and asks again within SyncTimeout. The next Open would return those messages again.
+	// MayLetGo, if not nil, is called before a read position is saved that may be past released messages. It returns
+	// nil once their new holder has made them durable. After an error, the queue keeps its saved position and its
+	// files, and asks again within SyncTimeout. The next Open would return those messages again. It must not call
+	// the queue.
 	MayLetGo func() error
-
-	// Admit, if not nil, is called before size bytes are appended. An error fails the Put like a
-	// failed write. Otherwise done is called after the write. Neither may call the queue.
-	Admit func(size int64) (done func(), err error)
 
 	// RetryWrite, if not nil, performs writes of about size bytes by calling write. It may free disk space
 	// and repeat a failed call. It must not call the queue.
@@ -94,7 +84,7 @@ type Options struct {
 	Listed []int64
 
 	// FS is the file system of the directory. The default is that of the operating system. A *msglog.Log makes the
-	// queue Logged, which requires Hold, Checksums and a negative SyncEvery; see logged.go.
+	// queue Logged, which requires Checksums and a negative SyncEvery; see logged.go.
 	FS datadir.FS
 
 	// Log, if not nil, logs the errors that are passed to Failed.
@@ -221,7 +211,7 @@ type Queue struct {
 	segments []*segment // in order; those before the released position await removal
 	next     int64      // number of the next segment to create
 	head     position   // read position of Next
-	held     []held     // in order; see Options.Hold
+	held     []held     // in order
 	holding  int64      // messages in held
 	depth    int64
 	losses   []loss  // in order; included in depth

@@ -63,6 +63,30 @@ func mustOpen(t testing.TB, dir string, o Options) *Queue {
 	return q
 }
 
+// Put is PutFrames for separate messages.
+func (q *Queue) Put(messages ...[]byte) error {
+	var frames []byte
+	for _, m := range messages {
+		frames = append(binary.BigEndian.AppendUint32(frames, uint32(len(m))), m...)
+	}
+	return q.PutFrames(frames, len(messages))
+}
+
+// nextReleased is Next, and releases the messages.
+func nextReleased(q *Queue, maxMessages, maxBytes int) ([][]byte, error) {
+	messages, err := q.Next(maxMessages, maxBytes)
+	q.Release(int64(len(messages)))
+	return messages, err
+}
+
+// consume is drain, and releases the messages.
+func consume(t testing.TB, q *Queue) []string {
+	t.Helper()
+	all := drain(t, q)
+	q.Release(int64(len(all)))
+	return all
+}
+
 func mustPut(t testing.TB, q *Queue, messages ...string) {
 	t.Helper()
 	var b [][]byte
@@ -126,7 +150,7 @@ func TestOrderIsKeptAcrossSegmentsAndRestarts(t *testing.T) {
 	for _, m := range all[20:] {
 		mustPut(t, q, m)
 	}
-	first, err := q.Next(3, 1<<20)
+	first, err := nextReleased(q, 3, 1<<20)
 	if err != nil || len(first) != 3 {
 		t.Fatalf("got %d messages, %v; want 3", len(first), err)
 	}
@@ -140,7 +164,7 @@ func TestOrderIsKeptAcrossSegmentsAndRestarts(t *testing.T) {
 	if got := q.Depth(); got != 47 {
 		t.Fatalf("depth %d, want 47", got)
 	}
-	want(t, drain(t, q), all[3:])
+	want(t, consume(t, q), all[3:])
 	noBad(t, dir)
 }
 
@@ -148,7 +172,7 @@ func TestNextRespectsItsLimitsButReturnsAtLeastOneMessage(t *testing.T) {
 	q := mustOpen(t, t.TempDir(), Options{})
 	mustPut(t, q, "aaaa", "bbbb", "cccc", "dddd")
 	for _, tt := range []struct{ messages, bytes, want int }{{1, 100, 1}, {9, 8, 2}, {9, 1, 1}, {9, 9, 0}} {
-		got, err := q.Next(tt.messages, tt.bytes)
+		got, err := nextReleased(q, tt.messages, tt.bytes)
 		if err != nil || len(got) != tt.want {
 			t.Fatalf("Next(%d, %d) returned %d messages, %v; want %d", tt.messages, tt.bytes, len(got), err, tt.want)
 		}
@@ -160,7 +184,7 @@ func TestCaughtUpReaderCreatesNoBadFileAtASegmentBoundary(t *testing.T) {
 	q := mustOpen(t, dir, Options{MaxBytesPerFile: 100})
 	for _, m := range numbered(0, 100) {
 		mustPut(t, q, m)
-		want(t, drain(t, q), []string{m})
+		want(t, consume(t, q), []string{m})
 	}
 	if err := q.Close(); err != nil {
 		t.Fatal(err)
@@ -173,7 +197,7 @@ func TestCaughtUpReaderCreatesNoBadFileAtASegmentBoundary(t *testing.T) {
 
 func TestHeldMessagesSurviveARestartUntilReleased(t *testing.T) {
 	dir := t.TempDir()
-	o := Options{MaxBytesPerFile: 100, Hold: true}
+	o := Options{MaxBytesPerFile: 100}
 	q := mustOpen(t, dir, o)
 	all := numbered(0, 30)
 	mustPut(t, q, all...)
@@ -203,7 +227,7 @@ func TestEmptyAndDeleteRemoveTheFiles(t *testing.T) {
 	if err := q.Empty(); err != nil {
 		t.Fatal(err)
 	}
-	want(t, drain(t, q), nil)
+	want(t, consume(t, q), nil)
 	if files, _ := filepath.Glob(filepath.Join(dir, "*.dat")); len(files) != 1 {
 		t.Fatalf("the files %q remain, want only the meta file", files)
 	}
@@ -212,7 +236,7 @@ func TestEmptyAndDeleteRemoveTheFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	q = mustOpen(t, dir, Options{MaxBytesPerFile: 100})
-	want(t, drain(t, q), []string{"new"})
+	want(t, consume(t, q), []string{"new"})
 	if err := q.Delete(); err != nil {
 		t.Fatal(err)
 	}
@@ -244,7 +268,7 @@ func TestPutFramesRejectsInvalidFrames(t *testing.T) {
 	if err := q.PutFrames([]byte("\x00\x00\x00\x02ab\x00\x00\x00\x03cde"), 2); err != nil {
 		t.Fatal(err)
 	}
-	want(t, drain(t, q), []string{"ab", "cde"})
+	want(t, consume(t, q), []string{"ab", "cde"})
 }
 
 // crash returns a copy of the directory's current files.
@@ -275,7 +299,7 @@ func TestSyncedMessagesSurviveACrash(t *testing.T) {
 			q := mustOpen(t, dir, Options{MaxBytesPerFile: 1000, MinMessage: 1})
 			all := numbered(0, 120)
 			mustPut(t, q, all...)
-			q.Next(tt.reads, 1000)
+			nextReleased(q, tt.reads, 1000)
 			if err := q.Sync(); err != nil {
 				t.Fatal(err)
 			}
@@ -295,7 +319,7 @@ func TestSyncedMessagesSurviveACrash(t *testing.T) {
 				t.Errorf("the reports are %v, want some only for a partial write", r.all())
 			}
 			mustPut(t, q, "after")
-			want(t, drain(t, q), append(all, "after"))
+			want(t, consume(t, q), append(all, "after"))
 			noBad(t, after)
 		})
 	}
@@ -309,7 +333,7 @@ func TestIdleQueueHasNoTimerOrOpenFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		mustPut(t, q, "a", "b")
-		q.Next(1, 10)
+		nextReleased(q, 1, 10)
 		time.Sleep(3 * time.Second)
 		if text, err := os.ReadFile(filepath.Join(dir, "t.diskqueue.meta.dat")); err != nil || string(text) != "1\n0,5\n0,10\n" {
 			t.Errorf("the meta file has %q, %v; want the current positions", text, err)
@@ -321,7 +345,7 @@ func TestIdleQueueHasNoTimerOrOpenFile(t *testing.T) {
 		if armed || out != nil || in != nil || q.window.keep != nil {
 			t.Errorf("timer armed: %v, open files: %v and %v; want none", armed, out, in)
 		}
-		want(t, drain(t, q), []string{"b"})
+		want(t, consume(t, q), []string{"b"})
 		if err := q.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -334,7 +358,7 @@ func TestPositionsAreSavedWithinTheSyncTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		d := &faultyDisk{FS: simdisk.Unsynced, dir: dir, fault: map[string]error{}}
-		q, err := openOn(d, d.dir, Options{SyncEvery: 10, SyncTimeout: 2 * time.Second, Hold: true})
+		q, err := openOn(d, d.dir, Options{SyncEvery: 10, SyncTimeout: 2 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -379,7 +403,7 @@ func TestPositionsAreSavedWithinTheSyncTimeout(t *testing.T) {
 
 func TestConcurrentWritersKeepTheirOrder(t *testing.T) {
 	dir := t.TempDir()
-	q := mustOpen(t, dir, Options{MaxBytesPerFile: 4000, SyncEvery: 100, SyncTimeout: time.Millisecond, Hold: true})
+	q := mustOpen(t, dir, Options{MaxBytesPerFile: 4000, SyncEvery: 100, SyncTimeout: time.Millisecond})
 	const writers, each = 4, 300
 	var wg sync.WaitGroup
 	for w := range writers {
@@ -491,7 +515,7 @@ func TestDamageLosesOnlyTheDamagedMessages(t *testing.T) {
 					o.Failed = r.add
 					q = mustOpen(t, dir, o)
 					mustPut(t, q, message(99))
-					got := drain(t, q)
+					got := consume(t, q)
 					var intact []string
 					for _, m := range got {
 						if plausible([]byte(m)) && len(m) == 27 && !strings.Contains(m, "\x00") {
@@ -507,7 +531,7 @@ func TestDamageLosesOnlyTheDamagedMessages(t *testing.T) {
 					q = mustOpen(t, blind, o)
 					mustPut(t, q, message(99))
 					n := 0
-					for _, m := range drain(t, q) {
+					for _, m := range consume(t, q) {
 						if len(m) == 27 && !strings.Contains(m, "\x00") {
 							n++
 						}
@@ -537,7 +561,7 @@ func TestOpenTrustsAConsistentMetaFile(t *testing.T) {
 	if d := q.Depth(); d != int64(len(all)) {
 		t.Errorf("depth %d, want %d", d, len(all))
 	}
-	want(t, drain(t, q), all)
+	want(t, consume(t, q), all)
 }
 
 func TestCloseKeepsEverySuccessfulPut(t *testing.T) {
@@ -577,7 +601,7 @@ func TestCloseKeepsEverySuccessfulPut(t *testing.T) {
 			t.Fatal("files are open after Close")
 		}
 		q = mustOpen(t, dir, Options{})
-		if got := len(drain(t, q)); got != done {
+		if got := len(consume(t, q)); got != done {
 			t.Fatalf("%d messages, want %d", got, done)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 func openWithBudget(t *testing.T, segmentSize int64) (*Queue, *simdisk.Mount) {
 	mount := simdisk.New(simdisk.Config{Size: 1 << 30, BlockSize: 4096, Rand: seeded.Rand(t, 1, 1)}).Mount(t.Context())
-	q, err := Open(simdisk.Root, "q", Options{FS: mount, Hold: true, Budget: new(Budget), MaxBytesPerFile: segmentSize, SyncEvery: -1, SyncTimeout: time.Hour})
+	q, err := Open(simdisk.Root, "q", Options{FS: mount, Budget: new(Budget), MaxBytesPerFile: segmentSize, SyncEvery: -1, SyncTimeout: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

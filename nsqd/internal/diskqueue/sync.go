@@ -158,8 +158,8 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		q.unremoved = slices.DeleteFunc(q.unremoved, func(s *segment) bool { return q.removeFiles(s) == nil })
 
 		// Saving the released position gives up the consumed messages, so their new copies must be durable first.
-		// errRewrites covers the copies in this queue, and q.letGo covers the copies elsewhere (Options.LetGo and
-		// Options.MayLetGo). Positions that have not moved give up no message.
+		// errRewrites covers the copies in this queue, and q.letGo covers the copies elsewhere (Options.MayLetGo).
+		// Positions that have not moved give up no message.
 		errMeta = errRewrites
 		if moved && errMeta == nil {
 			errMeta = q.letGo()
@@ -278,16 +278,7 @@ func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 	removes := q.indexLocked(s.released.segment) > 0
 	q.mu.Unlock()
 	if removes {
-		// The segments are removed even if the positions could not be written, because on a full disk only that
-		// frees the space for them. The meta file is emptied first, so that it never refers to a removed segment.
-		if err != nil {
-			q.forgetMeta()
-		}
-		errRemove := q.removeReleased(s.released)
-		if err != nil {
-			err = q.writeMeta(s, datadir.Now)
-		}
-		err = errors.Join(err, errRemove)
+		err = q.removeBefore(s, err, func() error { return q.removeReleased(s.released) })
 	}
 
 	if full || datadir.IsFull(err) {
@@ -299,6 +290,19 @@ func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 		err = q.removeTrimmed(s.released)
 	}
 	return err
+}
+
+// removeBefore calls remove, which removes the segments before the positions s. errMeta is the result of writing those.
+//
+// The segments are removed even if the positions could not be written, because on a full disk only that frees the space
+// for them. The meta file is emptied first, so that it never refers to a removed segment.
+func (q *Queue) removeBefore(s state, errMeta error, remove func() error) error {
+	if errMeta == nil {
+		return remove()
+	}
+	q.forgetMeta()
+	errRemove := remove()
+	return errors.Join(q.writeMeta(s, datadir.Now), errRemove)
 }
 
 // GiveBack frees space on a full disk by removing all consumed segments immediately. Normally, a
@@ -321,7 +325,7 @@ func (q *Queue) GiveBack() bool {
 
 // removeDrained removes all segments if the queue has no unread or held messages. It returns false
 // if it has such messages or has no segments. It is called in a round. settled is the position of that
-// round; Options.LetGo does not cover later releases.
+// round; Options.MayLetGo does not cover later releases.
 func (q *Queue) removeDrained(settled position, full bool) (bool, error) {
 	q.writing.Lock()
 	defer q.writing.Unlock()
@@ -336,17 +340,7 @@ func (q *Queue) removeDrained(settled position, full bool) (bool, error) {
 	if full {
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): disk is full, removing consumed segments", q.name), "segments", len(segments))
 	}
-
-	// The order is that of settle: the meta file must not refer to a removed segment.
-	err := q.writeMeta(s, datadir.Now)
-	if err != nil {
-		q.forgetMeta()
-	}
-	errRemove := q.removeSegments(segments)
-	if err != nil {
-		err = q.writeMeta(s, datadir.Now)
-	}
-	return true, errors.Join(err, errRemove)
+	return true, q.removeBefore(s, q.writeMeta(s, datadir.Now), func() error { return q.removeSegments(segments) })
 }
 
 // abandon closes the last segment after a failed fsync. The kernel may have dropped the unwritten

@@ -22,7 +22,7 @@ func pass(t *testing.T, q *Queue, n int) {
 func TestPeriodicSyncFreesReleasedMessagesWithoutMoreFileSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const periods, each = 8, 12
-		q, d, dir := openFaulty(t, Options{Hold: true, SyncTimeout: time.Second})
+		q, d, dir := openFaulty(t, Options{SyncTimeout: time.Second})
 		for range periods {
 			pass(t, q, each)
 			time.Sleep(time.Second)
@@ -48,7 +48,7 @@ func TestPeriodicSyncFreesReleasedMessagesWithoutMoreFileSyncs(t *testing.T) {
 
 func TestIdleQueueFreesTheReleasedMessagesOfAnEarlierProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, d, dir := openFaulty(t, Options{Hold: true})
+		q, d, dir := openFaulty(t, Options{})
 		pass(t, q, 12)
 		q.Release(1)
 		must(t, q.Close())
@@ -67,7 +67,7 @@ func TestBudgetDoesNotRepeatAFailedRoundAtOnce(t *testing.T) {
 		refusals := make(chan error, 1)
 		refusals <- syscall.EIO
 		close(refusals)
-		q, d, _ := openFaulty(t, Options{Hold: true, MaxBytesPerFile: 1 << 20, SyncTimeout: 2 * time.Second, Budget: &budget, MayLetGo: func() error { return <-refusals }})
+		q, d, _ := openFaulty(t, Options{MaxBytesPerFile: 1 << 20, SyncTimeout: 2 * time.Second, Budget: &budget, MayLetGo: func() error { return <-refusals }})
 		pass(t, q, 10)
 		if used := d.used(); used < 1_000_000 {
 			t.Errorf("after the refusal, the files have %d bytes, want all messages", used)

@@ -35,55 +35,37 @@ type extent struct {
 func (q *Queue) Snapshot() *Snapshot {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	s := q.snapshotLocked()
-	s.replaceable = q.replaceable.Load()
-	for _, e := range s.extents {
-		e.segment.extents = append(e.segment.extents, e)
-	}
-	return s
+	q.advanceLocked()
+	return &Snapshot{q: q, depth: q.depth, extents: q.attachLocked(q.head, q.tailLocked()), replaceable: q.replaceable.Load()}
 }
 
-func (q *Queue) snapshotLocked() *Snapshot {
-	q.advanceLocked()
-	s := &Snapshot{q: q, depth: q.depth}
-	for _, segment := range q.segments[q.indexLocked(q.head.segment):] {
-		e := &extent{segment: segment, to: segment.size}
-		if segment.number == q.head.segment {
-			e.from = q.head.offset
+// SnapshotHeld is Snapshot for the held messages.
+func (q *Queue) SnapshotHeld() *Snapshot {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return &Snapshot{q: q, depth: q.holding, extents: q.attachLocked(q.releasedLocked(), q.head)}
+}
+
+// attachLocked returns the parts of the segments between two positions, and makes their segments retain them.
+func (q *Queue) attachLocked(from, to position) (extents []*extent) {
+	for _, s := range q.segments[q.indexLocked(from.segment):q.indexLocked(to.segment+1)] {
+		e := &extent{segment: s, to: s.size}
+		if s.number == from.segment {
+			e.from = from.offset
+		}
+		if s.number == to.segment {
+			e.to = to.offset
 		}
 		if e.from < e.to {
+			extents = append(extents, e)
 			s.extents = append(s.extents, e)
 		}
 	}
-	return s
+	return extents
 }
 
 // Reverse makes Read visit the segments from the newest to the oldest.
 func (s *Snapshot) Reverse() { slices.Reverse(s.extents) }
-
-// Unread is like Snapshot followed by Read, but needs no Close. It silently skips damage and
-// segments that are removed in the meantime.
-func (q *Queue) Unread() func(show func(frames []byte, n int) error) error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	s := q.snapshotLocked()
-	return func(show func([]byte, int) error) error {
-		_, err := s.Read(show)
-		return err
-	}
-}
-
-// Intact reports whether every segment with unread messages exists at its full length.
-// It is meant for a closed queue.
-func (q *Queue) Intact() bool {
-	q.mu.Lock()
-	s := q.snapshotLocked()
-	q.mu.Unlock()
-	return !slices.ContainsFunc(s.extents, func(e *extent) bool {
-		size, err := q.dir.Size(q.file(e.segment.number))
-		return err != nil || size < e.to
-	})
-}
 
 // retain opens a segment that is about to be removed for the snapshots that still need it.
 // Unlike a postponed removal, an open file leaves nothing behind after a crash.

@@ -24,7 +24,7 @@ var documentedRoles = accesstest.Rules[access.Role]{
 
 func TestEveryRouteHasARole(t *testing.T) {
 	s, _ := testkit.OpenSecured(t, nil)
-	accesstest.Walk(t, routeRoles, testkit.Routes(t, s), documentedRoles)
+	accesstest.Walk(t, routeRoles, s.Routes(), documentedRoles)
 }
 
 // Each route is restricted where it is added, so a new one could omit the check.
@@ -36,7 +36,7 @@ func TestEveryMessageRouteRequiresTheCIDR(t *testing.T) {
 
 	refusal := regexp.MustCompile(`^403 {"message":"FORBIDDEN - the address [\d.]+ is not in nsqd's --allow-config-from-cidr"}`)
 	restricted := regexp.MustCompile(` /(messages|dead-letters|copies/)`)
-	for _, route := range testkit.Routes(t, s).Routes() {
+	for _, route := range s.Routes().Routes() {
 		if !restricted.MatchString(route) {
 			continue
 		}

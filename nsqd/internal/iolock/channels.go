@@ -26,23 +26,17 @@ func (m *RWMutex) admitsLocked(weight int) bool {
 	return m.holders == 0 || (m.holders > 0 && weight != writer)
 }
 
-// acquire takes the lock and returns true, unless it would have to wait and may not.
-func (m *RWMutex) acquire(weight int, wait bool) bool {
+func (m *RWMutex) acquire(weight int) {
 	m.mu.Lock()
 	if len(m.waiting) == 0 && m.admitsLocked(weight) {
 		m.holders += weight
 		m.mu.Unlock()
-		return true
-	}
-	if !wait {
-		m.mu.Unlock()
-		return false
+		return
 	}
 	granted := make(chan struct{})
 	m.waiting = append(m.waiting, waiter{weight, granted})
 	m.mu.Unlock()
 	<-granted
-	return true
 }
 
 func (m *RWMutex) release(weight int) {
@@ -60,19 +54,13 @@ func (m *RWMutex) release(weight int) {
 }
 
 // Lock locks m for writing.
-func (m *RWMutex) Lock() { m.acquire(writer, true) }
-
-// TryLock locks m for writing if it is free, and reports whether it was.
-func (m *RWMutex) TryLock() bool { return m.acquire(writer, false) }
+func (m *RWMutex) Lock() { m.acquire(writer) }
 
 // Unlock undoes Lock.
 func (m *RWMutex) Unlock() { m.release(writer) }
 
 // RLock locks m for reading.
-func (m *RWMutex) RLock() { m.acquire(1, true) }
-
-// TryRLock locks m for reading if that needs no wait, and reports whether it did.
-func (m *RWMutex) TryRLock() bool { return m.acquire(1, false) }
+func (m *RWMutex) RLock() { m.acquire(1) }
 
 // RUnlock undoes RLock.
 func (m *RWMutex) RUnlock() { m.release(1) }
@@ -82,9 +70,6 @@ type Mutex struct{ rw RWMutex }
 
 // Lock locks m.
 func (m *Mutex) Lock() { m.rw.Lock() }
-
-// TryLock locks m if it is free, and reports whether it was.
-func (m *Mutex) TryLock() bool { return m.rw.TryLock() }
 
 // Unlock unlocks m.
 func (m *Mutex) Unlock() { m.rw.Unlock() }

@@ -28,9 +28,6 @@ func TestLockIsGrantedInOrderWhileTheClockAdvances(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		if m.TryLock() || m.TryRLock() {
-			t.Error("a lock with a waiting writer was acquired")
-		}
 		all.Wait()
 		if want := []time.Duration{0, 0, 1, 2, 2}; !slices.Equal(acquired, want) {
 			t.Errorf("acquired after %d seconds, want %d", acquired, want)

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/server/dial"
 	"nsqraft/nsqd/internal/datadir"
 )
@@ -134,12 +135,7 @@ func (c *Client) Open() {
 // again.
 func (c *Client) watch() {
 	wasListed := true
-	for {
-		select {
-		case <-time.After(pingInterval):
-		case <-c.ctx.Done():
-			return
-		}
+	for ctxtime.Sleep(c.ctx, pingInterval) {
 		listed := c.Listed()
 		switch {
 		case wasListed && !listed:
@@ -266,13 +262,6 @@ func (c *Client) Address() string {
 	}
 	self := c.config.Identity()
 	return net.JoinHostPort(self.BroadcastAddress, strconv.Itoa(self.HTTPPort))
-}
-
-// Committed reports whether an nsqlookupd has committed this nsqd's registration. Unlike
-// Listed, it does not count a pending one. It is true if no nsqlookupd is configured.
-func (c *Client) Committed() bool {
-	all := c.list()
-	return len(all) == 0 || slices.ContainsFunc(all, (*link).committed)
 }
 
 // list returns all links, including the fallback links, in a slice that the caller may modify.

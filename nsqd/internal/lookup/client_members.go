@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd/internal/datadir"
 )
 
@@ -37,13 +38,7 @@ func (c *Client) follow() {
 	}
 
 	wait := firstFollowInterval
-	for {
-		select {
-		case <-time.After(wait):
-		case <-c.ctx.Done():
-			return
-		}
-
+	for ctxtime.Sleep(c.ctx, wait) {
 		c.mu.Lock()
 		if !slices.Equal(known.Given, c.configured) {
 			known = newMembership(c.configured)

@@ -114,10 +114,7 @@ func (s *hintStore) replace(content []byte) error {
 	if content != nil {
 		return datadir.ReplaceFile(s.client.config.FS, s.path, content)
 	}
-	if err := s.client.config.FS.Remove(s.path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return datadir.RemoveIfExists(s.client.config.FS, s.path)
 }
 
 // wait returns when run has returned, or when its read or update has lasted for hintTimeout. An abandoned

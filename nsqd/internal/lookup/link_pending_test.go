@@ -1,6 +1,7 @@
 package lookup
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -57,4 +58,11 @@ func TestRestartedMemberIsReconnectedWithinASecond(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Committed reports whether an nsqlookupd has committed this nsqd's registration. Unlike
+// Listed, it does not count a pending one. It is true if no nsqlookupd is configured.
+func (c *Client) Committed() bool {
+	all := c.list()
+	return len(all) == 0 || slices.ContainsFunc(all, (*link).committed)
 }

@@ -88,13 +88,7 @@ func (l *Log) updateFile(path string, content []byte) error {
 		return err
 	}
 	_, err = f.Write(content)
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = l.FS.Rename(f.Name(), path)
-	}
-	if err != nil {
-		l.FS.Remove(f.Name()) // the first error is reported
-	}
-	return err
+	return datadir.Install(l.FS, f, path, err)
 }
 
 // overwrite writes the content at the start of an existing file, without an fsync.

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
-	"io/fs"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -113,10 +112,7 @@ func (m *Migration) migrateQueue(ctx context.Context, dir, name string, family [
 	if err := q.Delete(); err != nil {
 		return err
 	}
-	if err := m.fs.Remove(list); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return datadir.RemoveIfExists(m.fs, list)
 }
 
 // store durably queues the batches.

@@ -29,6 +29,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/replication"
@@ -74,7 +75,7 @@ type Migration struct {
 
 // New returns the Migration of a data directory. o configures the reads of the old disk queues.
 func New(fsys datadir.FS, dataPath string, o diskqueue.Options, queues Queues, log hclog.Logger) *Migration {
-	o.FS, o.Hold = fsys, true
+	o.FS = fsys
 	o.MinMessage, o.MaxMessage = headerSize, o.MaxMessage+deadlineSize
 	m := &Migration{fs: fsys, dataPath: dataPath, options: o, queues: queues, log: log, stop: func() {}}
 	_, err := fsys.Stat(m.path("copies"))
@@ -128,10 +129,7 @@ func (m *Migration) retry(ctx context.Context, step func() error) error {
 			m.log.Error("failed to queue the messages that an earlier version has stored for other nsqds; "+
 				"keeping their files and retrying", "dir", m.path("copies"), "err", err)
 		}
-		select {
-		case <-time.After(retryInterval):
-		case <-ctx.Done():
-		}
+		ctxtime.Sleep(ctx, retryInterval)
 	}
 	return ctx.Err()
 }

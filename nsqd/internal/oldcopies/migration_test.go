@@ -245,7 +245,11 @@ func (r *rig) addQueue(name string, n int) (messages []string) {
 		stored = append(stored, fmt.Appendf(make([]byte, idOffset), "%016x%d", i, i))
 		messages = append(messages, fmt.Sprintf("%s %d 0", name, i))
 	}
-	r.must(errors.Join(q.Put(stored...), q.Close()))
+	var frames []byte
+	for _, m := range stored {
+		frames = append(binary.BigEndian.AppendUint32(frames, uint32(len(m))), m...)
+	}
+	r.must(errors.Join(q.PutFrames(frames, len(stored)), q.Close()))
 	return messages
 }
 

@@ -243,11 +243,7 @@ func (l *Log) Retain(n int64, needed func(id uint64) bool) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = l.fs.Rename(l.path+rewriteSuffix, l.path)
-	}
-	if err != nil {
-		l.fs.Remove(l.path + rewriteSuffix) // the first error is reported
+	if err = datadir.Install(l.fs, f, l.path, err); err != nil {
 		return err
 	}
 	l.replaceLocked(kept)
@@ -301,7 +297,7 @@ func (l *Log) replaceLocked(x index) {
 }
 
 func (l *Log) clearLocked() error {
-	if err := l.fs.Remove(l.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := datadir.RemoveIfExists(l.fs, l.path); err != nil {
 		return err
 	}
 	l.replaceLocked(index{})

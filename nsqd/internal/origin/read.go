@@ -5,9 +5,9 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"syscall"
 
 	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 const (
@@ -24,7 +24,7 @@ func (l *Log) read(b []byte, offset int64) (n int, err error) {
 		n, err = l.readOnce(b, offset)
 		if err == nil || errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) {
 			break
-		} else if !errors.Is(err, syscall.EIO) || !l.deviceWorks() {
+		} else if !datadir.IsBadSector(l.fs, err, l.path+probeSuffix) {
 			return 0, err
 		}
 	}
@@ -38,15 +38,4 @@ func (l *Log) readOnce(b []byte, offset int64) (int, error) {
 	}
 	defer f.Close()
 	return fsutil.ZeroLost(f).ReadAt(b, offset)
-}
-
-// deviceWorks reports whether an I/O error concerns the Log's file alone. The test is a synced write, because
-// the page cache may answer a read.
-func (l *Log) deviceWorks() bool {
-	f, err := l.fs.OpenFile(l.path+probeSuffix, os.O_WRONLY|os.O_CREATE)
-	if err == nil {
-		_, err = f.WriteAt([]byte{0}, 0)
-		err = errors.Join(err, f.Sync(), f.Close(), l.fs.Remove(l.path+probeSuffix))
-	}
-	return !errors.Is(err, syscall.EIO)
 }

@@ -222,7 +222,7 @@ func TestRefusalWithoutAReplicaLogsBothRemediesOncePerMinute(t *testing.T) {
 		publish := func(body string, status, advices int) {
 			t.Helper()
 			response := httptest.NewRecorder()
-			testkit.Routes(t, r.primary.Server).ServeHTTP(response, httptest.NewRequest("POST", "/pub?topic=t", strings.NewReader(body)))
+			r.primary.Server.Routes().ServeHTTP(response, httptest.NewRequest("POST", "/pub?topic=t", strings.NewReader(body)))
 			if got := strings.Count(r.log.String(), progress.ReplicaRemedies); response.Code != status || got != advices {
 				t.Errorf("the status is %d, and the log has the remedies %d times; want %d and %d", response.Code, got, status, advices)
 			}

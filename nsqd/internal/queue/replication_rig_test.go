@@ -110,7 +110,7 @@ func (r *replicationRig) awaitSync() {
 // ready unless it refuses publishes.
 func (r *replicationRig) awaitProblem(want string) {
 	r.t.Helper()
-	routes := testkit.Routes(r.t, r.primary.Server)
+	routes := r.primary.Server.Routes()
 	r.await("the primary reports "+want, func() bool {
 		answer := httptest.NewRecorder()
 		routes.ServeHTTP(answer, httptest.NewRequest("GET", "/readyz", nil))

@@ -13,7 +13,6 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/testkit"
 )
 
 // A library models a client library with a max-in-flight of 1. TestAlerts in interop/ops confirms the
@@ -150,7 +149,7 @@ func TestVerdictFollowsTheHandler(t *testing.T) {
 	const breaks, repair, end = 30 * 60, 100 * 60, 190 * 60 // seconds
 	inLab(t, func(o *options.Options) { o.SyncEvery, o.SyncTimeout = math.MaxInt32, 1000*time.Hour }, func(l *lab) {
 		l.checkDiskRarely()
-		routes, all := testkit.Routes(l.T, l.Server), generateApplications(l, seeded.Pinned(*outcomeSeed, 2))
+		routes, all := l.Server.Routes(), generateApplications(l, seeded.Pinned(*outcomeSeed, 2))
 		for second := range end {
 			broken := breaks <= second && second < repair
 			for _, a := range all {
@@ -323,7 +322,7 @@ func TestVerdictOfAQuietChannel(t *testing.T) {
 				if err := a.target.subscribe(a.co, 0); err != nil {
 					l.T.Fatal(err)
 				}
-				routes := testkit.Routes(l.T, l.Server)
+				routes := l.Server.Routes()
 				publish := func(n int) {
 					if err := a.target.topic.Publish(slices.Repeat([][]byte{{'m'}}, n), 0); err != nil {
 						l.T.Fatal(err)
@@ -353,7 +352,7 @@ func TestFirstPublishIsNoProblem(t *testing.T) {
 		if err := topic.Publish([][]byte{[]byte("hello")}, 0); err != nil {
 			l.T.Fatal(err)
 		}
-		routes := testkit.Routes(l.T, l.Server)
+		routes := l.Server.Routes()
 		for minute, want := range [][]string{nil, nil, {"no-channel"}} {
 			if _, alarms := checkOnce(l.T, routes); !slices.Equal(alarms["demo"], want) {
 				l.T.Errorf("minute %d: got %q, want %q", minute, alarms["demo"], want)

@@ -10,7 +10,6 @@ import (
 	checks "nsqraft/internal/admin/health"
 	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/testkit"
 )
 
 // A serialHandler processes its deliveries in order and finishes each, as go-nsq does.
@@ -46,7 +45,7 @@ func TestHandlerThatAlwaysFinishesLateHasASteadyVerdict(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			inLab(t, func(*options.Options) {}, func(l *lab) {
-				w := &workload{lab: l, routes: testkit.Routes(t, l.Server)}
+				w := &workload{lab: l, routes: l.Server.Routes()}
 				topic, err := l.Topic("t")
 				if err != nil {
 					l.T.Fatal(err)

@@ -20,7 +20,6 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/testkit"
 )
 
 // A producerKind publishes batch messages every period minutes, each deferred by delay.
@@ -302,7 +301,7 @@ func generateServices(l *lab, r *rand.Rand) (services []*service) {
 
 func runServices(l *lab, services []*service) {
 	l.checkDiskRarely()
-	routes := testkit.Routes(l.T, l.Server)
+	routes := l.Server.Routes()
 	harmed, quiet := 0, 0
 	for minute := range simulatedMinutes {
 		for _, s := range services {

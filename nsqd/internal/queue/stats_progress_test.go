@@ -178,7 +178,7 @@ func TestRefusedPublishesAreCounted(t *testing.T) {
 		for _, command := range []string{testkit.Pub("t", "large"), testkit.MPub("t", "large"), testkit.Pub("bad!", "m")} {
 			l.Dial(command).Frame()
 		}
-		routes := testkit.Routes(t, l.Server)
+		routes := l.Server.Routes()
 		for target, body := range map[string]string{"/pub?topic=t": "large", "/mpub?topic=t": "large", "/pub?topic=u": ""} {
 			routes.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", target, strings.NewReader(body)))
 		}

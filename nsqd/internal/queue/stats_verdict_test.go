@@ -18,7 +18,6 @@ import (
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/testkit"
 )
 
 // A behaviour describes the simulated producers and consumers during one phase.
@@ -187,7 +186,7 @@ func TestVerdictMatchesLedger(t *testing.T) {
 			inLab(t, func(o *options.Options) { o.MaxMsgSize = 10 }, func(l *lab) {
 				l.checkDiskRarely()
 				r := seeded.Pinned(seed, *outcomeSeed)
-				w := &workload{lab: l, rand: r, routes: testkit.Routes(t, l.Server), rate: 2 + r.IntN(10), period: []int{1, 1, 7, 20}[r.IntN(4)],
+				w := &workload{lab: l, rand: r, routes: l.Server.Routes(), rate: 2 + r.IntN(10), period: []int{1, 1, 7, 20}[r.IntN(4)],
 					retries: r.Float64() / 5, retryDelay: time.Duration(r.IntN(3)) * 2 * time.Second}
 				topic, err := l.Topic("t")
 				if err != nil {

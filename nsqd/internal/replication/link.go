@@ -296,13 +296,3 @@ func (l *Link) end(err error) {
 	close(l.done)
 	l.p.linkEnded(l, was, err)
 }
-
-// Ended reports whether the link has ended. Its connection must then be closed.
-func (l *Link) Ended() bool {
-	select {
-	case <-l.done:
-		return true
-	default:
-		return false
-	}
-}

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"nsqraft/internal/ctxtime"
 )
 
 const (
@@ -54,10 +56,7 @@ func gatherLoads(ctx context.Context, probes []Probe, urgent bool, ask func(cont
 		slack, timeout = urgentProbeSlack, urgentProbeTimeout
 	}
 	// Without a random delay, primaries that have lost the same replica would all see the same loads, and choose alike.
-	select {
-	case <-time.After(rand.N(slack)):
-	case <-ctx.Done():
-	}
+	ctxtime.Sleep(ctx, rand.N(slack))
 
 	var asking sync.WaitGroup
 	defer asking.Wait()

@@ -3,7 +3,6 @@ package replication
 import (
 	"errors"
 	"fmt"
-	"syscall"
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
@@ -55,15 +54,6 @@ func (s *streak) add(err error, now time.Time) {
 
 func (s *streak) lasts(d time.Duration) bool { return s.err != nil && s.last.Sub(s.first) >= d }
 
-// isShortage reports whether err is a lack of disk space or file descriptors.
-func isShortage(err error) bool {
-	return isDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
-}
-
-func isDiskFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
 // repairFailed records that a merge failed because of this nsqd's queues, and returns err. mu is not held.
 func (p *Primary) repairFailed(err error) error {
 	p.mu.Lock()
@@ -78,9 +68,9 @@ func (p *Primary) diagnose(stall datadir.Stall, now time.Time) error {
 		p.disk.repairs = streak{}
 	}
 	switch {
-	case p.disk.saves.lasts(failureTime) && !isShortage(p.disk.saves.err): // consumers can still free a full disk
+	case p.disk.saves.lasts(failureTime) && !datadir.IsShortage(p.disk.saves.err): // consumers can still free a full disk
 		return p.disk.saves.err
-	case p.disk.repairs.lasts(failureTime) && !isShortage(p.disk.repairs.err), p.disk.repairs.lasts(max(minShortageTime, p.failoverDelay())):
+	case p.disk.repairs.lasts(failureTime) && !datadir.IsShortage(p.disk.repairs.err), p.disk.repairs.lasts(max(minShortageTime, p.failoverDelay())):
 		return p.disk.repairs.err
 	case p.hangsTooLong(stall, now):
 		return datadir.ErrHung
@@ -218,7 +208,7 @@ func (p *Primary) DiskWorks() bool {
 // diskReliable reports whether the primary has not given way, the last repair succeeded, and the last save
 // failed at most for a shortage. Unlike diagnose, it does not wait for an error to persist. mu is held.
 func (p *Primary) diskReliable() bool {
-	writable := p.disk.saves.err == nil || isShortage(p.disk.saves.err)
+	writable := p.disk.saves.err == nil || datadir.IsShortage(p.disk.saves.err)
 	return p.disk.failure == nil && p.disk.repairs.err == nil && writable
 }
 

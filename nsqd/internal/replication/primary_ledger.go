@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 )
 
@@ -312,7 +313,7 @@ func (p *Primary) save() int {
 	}
 	if p.disk.saves.err == nil {
 		p.o.Log.Warn("failed to save the replication ledger; after a restart, some finished messages may be delivered again", "err", err)
-	} else if isShortage(p.disk.saves.err) {
+	} else if datadir.IsShortage(p.disk.saves.err) {
 		p.disk.saves = streak{}
 	}
 	p.dirty = true

@@ -9,6 +9,7 @@ import (
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/version"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A primary sends requests as bodies of the protocol V2 command REPLICATE, and may pipeline them. A
@@ -149,7 +150,7 @@ func refusal(err error) error {
 		return err
 	}
 	code := CodeFailed
-	if isDiskFull(err) {
+	if datadir.IsFull(err) {
 		code = CodeFull
 	}
 	return &wire.Error{Code: code, Text: fmt.Sprintf("REPLICATE failed: %v", err)}

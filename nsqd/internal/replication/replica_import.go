@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 )
 
@@ -216,7 +217,7 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 // postpone omits a queue from the next batches after an error, and returns the reason to report. mu is held.
 func (c *heldCopy) postpone(queue string, err error) error {
 	f := importFailure{err: fmt.Errorf("queue the messages of %s: %w", queue, err), delay: pollInterval}
-	if isDiskFull(err) {
+	if datadir.IsFull(err) {
 		f.err = ErrNoSpace
 	} else {
 		f.delay = min(max(f.delay, 2*c.importing.failing[queue].delay), maxImportRetry)

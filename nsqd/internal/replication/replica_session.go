@@ -359,7 +359,7 @@ func (s *Session) trim(kind requestKind, records []record) error {
 	if kind == requestRelease {
 		return c.release("deleting the copy of another nsqd's messages for lack of disk space; its primary has all of them")
 	}
-	if err := c.shrink(records); !isDiskFull(err) {
+	if err := c.shrink(records); !datadir.IsFull(err) {
 		return err
 	}
 	return nil

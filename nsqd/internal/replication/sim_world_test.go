@@ -586,3 +586,13 @@ func (w *world) commit(primary string, before uint64, next replicaset.Config) bo
 	outcome := w.registry.Apply(w.index, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{stored.Mutation(primary, before, next)}})
 	return outcome.Results[0] == fsm.ResultOK
 }
+
+// Ended reports whether the link has ended.
+func (l *Link) Ended() bool {
+	select {
+	case <-l.done:
+		return true
+	default:
+		return false
+	}
+}

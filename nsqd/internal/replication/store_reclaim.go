@@ -5,6 +5,7 @@ import (
 	"path"
 	"slices"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 )
 
@@ -58,7 +59,7 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 	}
 	// On a full disk, the segments are dropped even without a checkpoint. The loss of their finishes can cause
 	// duplicates, but it frees the disk. A segment whose rewrite has failed is not in dead.
-	if isDiskFull(err) {
+	if datadir.IsFull(err) {
 		err = nil
 	}
 	return dead, err

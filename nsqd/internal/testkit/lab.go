@@ -186,5 +186,5 @@ func (l *Lab) Shutdown() {
 
 // HTTPClient returns a client that calls the lab's routes directly, as if from loopback.
 func (l *Lab) HTTPClient() *HTTPClient {
-	return &HTTPClient{l.T, "http://nsqd", &http.Client{Transport: directTransport{Routes(l.T, l.Server)}}}
+	return &HTTPClient{l.T, "http://nsqd", &http.Client{Transport: directTransport{l.Routes()}}}
 }

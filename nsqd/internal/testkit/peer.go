@@ -60,11 +60,7 @@ func Sub(topic, channel string) string { return "SUB " + topic + " " + channel +
 
 // MPub returns an MPUB command.
 func MPub(topic string, bodies ...string) string {
-	b := binary.BigEndian.AppendUint32(nil, uint32(len(bodies)))
-	for _, body := range bodies {
-		b = append(b, Sized(body)...)
-	}
-	return "MPUB " + topic + "\n" + Sized(string(b))
+	return "MPUB " + topic + "\n" + Sized(string(MPubBody(bodies...)))
 }
 
 // Next returns the next frame.

@@ -13,7 +13,6 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
-	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/nsqdenv"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/datadir"
@@ -46,12 +45,6 @@ func NewOn(fsys datadir.FS, o *options.Options, log hclog.Logger, env nsqdenv.En
 	return construct(fsys, o, log, env)
 }
 
-// Routes returns the server's HTTP handlers, to be called without a listener.
-func Routes(t testing.TB, s *Server) *httpapi.Router {
-	t.Helper()
-	return s.Routes()
-}
-
 // ReceivePolicies applies policies as if the registry had sent them.
 func ReceivePolicies(t testing.TB, s *Server, policies ...policy.Policy) {
 	t.Helper()
@@ -81,10 +74,15 @@ func loopbackOptions() *options.Options {
 // OpenServer opens a Server that the end of the test closes.
 func OpenServer(t testing.TB, o *options.Options) *Server {
 	t.Helper()
+	return open(t, o, hclog.NewNullLogger())
+}
+
+func open(t testing.TB, o *options.Options, log hclog.Logger) *Server {
+	t.Helper()
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	s := New(o, hclog.NewNullLogger())
+	s := New(o, log)
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
 	}
@@ -108,18 +106,5 @@ func StartServer(t testing.TB, change func(*options.Options)) *Server {
 	if o.DataPath == "" {
 		o.DataPath = t.TempDir()
 	}
-	if err := o.Validate(); err != nil {
-		t.Fatal(err)
-	}
-
-	s := New(o, Log(t))
-	if err := s.Open(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return s
+	return open(t, o, Log(t))
 }

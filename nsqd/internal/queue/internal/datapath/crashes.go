@@ -2,8 +2,6 @@ package datapath
 
 import (
 	"encoding/json"
-	"errors"
-	"io/fs"
 	"path/filepath"
 	"time"
 
@@ -59,10 +57,7 @@ func recordStart(fsys datadir.FS, dir string, now time.Time, syncs bool) (crashR
 
 // recordExit removes crashFile from dir.
 func recordExit(fsys datadir.FS, dir string) error {
-	if err := fsys.Remove(filepath.Join(dir, crashFile)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return datadir.RemoveIfExists(fsys, filepath.Join(dir, crashFile))
 }
 
 // measure returns the record in the form of /stats.

@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/internal/api/progress"
 	"nsqraft/internal/api/stats"
+	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd/internal/datadir"
 )
 
@@ -114,9 +115,7 @@ func (r *damageReport) run(ctx context.Context) {
 			}
 		}
 
-		select {
-		case <-time.After(badFileInterval):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, badFileInterval) {
 			return
 		}
 	}

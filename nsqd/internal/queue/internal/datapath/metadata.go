@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/fsutil"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/datadir"
@@ -298,13 +299,7 @@ func (m *Metadata) run(ctx context.Context) {
 		for _, e := range events { // even after an error, because the topic or channel exists regardless
 			m.notify(e)
 		}
-		if err == nil {
-			continue
-		}
-
-		select {
-		case <-time.After(metadataRetry): // persist has already signalled the retry
-		case <-ctx.Done():
+		if err != nil && !ctxtime.Sleep(ctx, metadataRetry) { // persist has already signalled the retry
 			return
 		}
 	}

@@ -22,7 +22,6 @@ func (d *Directory) diskQueueOptions(name string) diskqueue.Options {
 		MaxMessage:      protocol.HeaderSize + int(max(o.MaxMsgSize, MaxStoredBody)),
 		SyncEvery:       o.SyncEvery,
 		SyncTimeout:     o.SyncTimeout,
-		Hold:            true,
 		Budget:          d.disk.Budget(),
 		RetryWrite:      d.disk.Reserve().Spend,
 		Plausible:       Plausible,

@@ -149,10 +149,7 @@ func (f *file) replace(entries []byte) error {
 	if len(entries) > 0 {
 		return datadir.ReplaceFile(f.fs, f.path, entries)
 	}
-	if err := f.fs.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return datadir.RemoveIfExists(f.fs, f.path)
 }
 
 func (f *file) close() {

@@ -144,12 +144,6 @@ func IsFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// isShortage reports whether err is a shortage that may be temporary: of disk space or of file
-// descriptors.
-func isShortage(err error) bool {
-	return IsFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
-}
-
 // isDeviceFailure reports whether err means that the device has failed or become read-only.
 func isDeviceFailure(err error) bool {
 	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS)
@@ -182,4 +176,6 @@ func (h *Health) disprove(f *failure) bool {
 }
 
 // concernsWholeDisk reports whether a write to any other file would probably have failed too.
-func (f *failure) concernsWholeDisk() bool { return isShortage(f.err) || isDeviceFailure(f.err) }
+func (f *failure) concernsWholeDisk() bool {
+	return datadir.IsShortage(f.err) || isDeviceFailure(f.err)
+}

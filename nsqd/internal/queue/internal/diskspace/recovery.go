@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
+	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd/internal/datadir"
 )
 
@@ -23,9 +23,7 @@ func (m *Monitor) watchHealth(ctx context.Context) {
 		}
 
 		for failures := m.health.testable(); len(failures) > 0; failures = m.health.testable() {
-			select {
-			case <-time.After(ProbeInterval):
-			case <-ctx.Done():
+			if !ctxtime.Sleep(ctx, ProbeInterval) {
 				return
 			}
 			m.retest(failures)
@@ -46,11 +44,11 @@ func (m *Monitor) retest(failures []*failure) {
 	switch err := m.testWrite(); {
 	case err == nil:
 		m.disprove(failures)
-	case isShortage(err):
+	case datadir.IsShortage(err):
 		m.reclaimSpace()
 
 		// One block may fit on a nearly full disk, and disproves the other causes.
-		failures = slices.DeleteFunc(failures, func(f *failure) bool { return isShortage(f.err) && !isDeviceFailure(f.err) })
+		failures = slices.DeleteFunc(failures, func(f *failure) bool { return datadir.IsShortage(f.err) && !isDeviceFailure(f.err) })
 		if len(failures) > 0 && probe(m.fs, m.opts.DataPath, BlockSize) == nil {
 			m.disprove(failures)
 		}

@@ -201,7 +201,7 @@ func (r *Reserve) Wrote(size int64) {
 	}
 }
 
-// AdmitWrite implements diskqueue.Options.Admit for queues that belong to no topic or channel.
+// AdmitWrite claims size bytes for a write that belongs to no queue. After success, the caller calls done after the write.
 func (r *Reserve) AdmitWrite(size int64) (done func(), err error) {
 	if r == nil {
 		return func() {}, nil

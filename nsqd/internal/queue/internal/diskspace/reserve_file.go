@@ -3,7 +3,6 @@ package diskspace
 import (
 	"errors"
 	"io"
-	"io/fs"
 	"math/rand/v2"
 	"os"
 	"sync"
@@ -314,8 +313,5 @@ func (r *Reserve) close() error {
 		_, err := r.grow(headroom, 0)
 		return err
 	}
-	if err := r.file.fs.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return datadir.RemoveIfExists(r.file.fs, f.path)
 }
