@@ -31,6 +31,21 @@ func RemoveIfExists(fsys FS, path string) error {
 	return nil
 }
 
+// ReadLog returns the durable contents of the two files of a log in dir. A missing file is empty.
+func ReadLog(fsys FS, dir string, names [2]string) (contents [2][]byte, err error) {
+	for i, name := range names {
+		// The page cache may have a generation whose fsync has failed. A log that continued that one would overwrite
+		// the last durable generation.
+		path := filepath.Join(dir, name)
+		SyncAndEvict(fsys, path) // a failure loses no completed commit
+
+		if contents[i], err = ReadFile(fsys, path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return contents, err
+		}
+	}
+	return contents, nil
+}
+
 // Store gives a file the content, or removes it if that is nil. The caller must sync the directory.
 func Store(fsys FS, path string, content []byte) error {
 	if content == nil {

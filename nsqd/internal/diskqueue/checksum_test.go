@@ -478,12 +478,11 @@ func TestEveryMessageHasAChecksumAfterAKill(t *testing.T) {
 	want(t, got, all)
 }
 
-func TestChecksumsAddNoFsyncToAPut(t *testing.T) {
-	o := checksumOptions(new(reports))
-	o.SyncEvery = 1
-	q, d, _ := openFaulty(t, o)
+func TestChecksumsAddNoFsyncToASync(t *testing.T) {
+	q, d, _ := openFaulty(t, checksumOptions(new(reports)))
 	for _, m := range nsqMessages(0, 5) {
 		mustPut(t, q, m)
+		must(t, q.Sync())
 	}
 	if d.syncs != 5 {
 		t.Errorf("%d fsyncs for 5 puts, want 5", d.syncs)

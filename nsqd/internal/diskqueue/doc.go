@@ -4,7 +4,7 @@
 // # Guarantees
 //
 //   - Every message is returned at least once, in the order in which it was put. After
-//     Sync, or after Put with SyncEvery 1, this also holds across a power failure.
+//     Sync, this also holds across a power failure.
 //   - A Put that fails with a write error leaves none of its messages in the queue.
 //   - A failed read does not move the read position. Repeated I/O errors count as corruption only
 //     while the device accepts writes.

@@ -429,10 +429,11 @@ func TestReleaseWhileAnIdleQueueClosesItsFilesIsSaved(t *testing.T) {
 
 func TestFailedFsyncStartsTheNextSegment(t *testing.T) {
 	var r reports
-	q, d, dir := openFaulty(t, Options{SyncEvery: 1, Failed: r.add})
+	q, d, dir := openFaulty(t, Options{Failed: r.add})
 	mustPut(t, q, "a")
+	must(t, q.Sync())
 	d.set("sync", syscall.EIO)
-	if err := q.Put([]byte("b")); !errors.Is(err, syscall.EIO) {
+	if err := errors.Join(q.Put([]byte("b")), q.Sync()); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("got %v, want EIO", err)
 	}
 	if err := q.Sync(); !errors.Is(err, syscall.EIO) {
@@ -452,13 +453,13 @@ func TestFailedFsyncStartsTheNextSegment(t *testing.T) {
 // All puts that arrive during an fsync share the next one.
 func TestConcurrentPutsShareFsyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, d, _ := openFaulty(t, Options{SyncEvery: 1, SyncTimeout: time.Hour})
+		q, d, _ := openFaulty(t, Options{SyncTimeout: time.Hour})
 		d.syncGate = make(chan struct{})
 		var wg sync.WaitGroup
 		const n = 200
 		for range n {
 			wg.Go(func() {
-				if err := q.Put([]byte("x")); err != nil {
+				if err := errors.Join(q.Put([]byte("x")), q.Sync()); err != nil {
 					t.Error(err)
 				}
 			})

@@ -28,8 +28,8 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 const maxPooled = 1 << 20
 
 // PutFrames appends n messages in one write, and does not retain frames. Each message is preceded by its length as a
-// big-endian int32. After an error, none of them is in the queue. The exception is a failed fsync with SyncEvery 1:
-// the messages are then queued, but may be lost in a crash.
+// big-endian int32. After an error, none of them is in the queue. PutFrames starts or awaits the fsync that
+// Options.SyncEvery requires, but promises no durability, and so does not return the error of that fsync.
 //
 // If the disk is full, PutFrames removes released segments before it gives up, including the last segment
 // of a drained queue.
@@ -39,7 +39,48 @@ func (q *Queue) PutFrames(frames []byte, n int) error {
 	if err := q.checkFrames(frames, n); err != nil || n == 0 {
 		return err
 	}
-	return q.put(frames, int64(n))
+	if q.Logged() {
+		return q.PutShared([]msglog.Write{{Data: slices.Clone(frames), Messages: int64(n)}})
+	}
+	// Each rolled segment stays open until a round has synced it. Once there are maxRolled of them, this put first
+	// waits for a round, which bounds the open files.
+	q.mu.Lock()
+	var behind *batch
+	if len(q.rolled) >= maxRolled {
+		behind = q.batch
+	}
+	q.mu.Unlock()
+	if behind != nil {
+		q.wait(behind) // an error belongs to the puts in that batch, not to this one
+	}
+
+	// batch is the group of puts that share the next fsync, and unsynced is the number of its messages.
+	var batch *batch
+	var unsynced int64
+	err := q.putOrGiveBack(func() (err error) {
+		batch, unsynced, err = q.append(frames, int64(n))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	every := q.o.SyncEvery // if negative, no case applies
+	switch {
+	case every > 0 && unsynced >= 2*every:
+		// The background fsync has fallen behind. Waiting for it bounds the messages that a power failure can lose.
+		q.wait(batch) // the round reports the error
+	case every > 0:
+		// A background fsync starts after SyncEvery messages. It also starts as soon as a large segment is rolled, so
+		// that the fsync of that segment overlaps the next writes. Small segments fill too often to get an fsync each.
+		q.mu.Lock()
+		filledLargeSegment := len(q.rolled) > 0 && q.o.MaxBytesPerFile >= largeSegment
+		if unsynced >= every || filledLargeSegment {
+			q.armLocked(0) // the timer runs a round now
+		}
+		q.mu.Unlock()
+	}
+	return nil
 }
 
 // checkFrames returns an error unless frames has exactly n messages of allowed lengths.
@@ -63,55 +104,6 @@ func (q *Queue) checkFrames(frames []byte, n int) error {
 		return fmt.Errorf("put to disk queue %s: found %d messages, expected %d", q.name, found, n)
 	}
 	return nil
-}
-
-// put appends n valid frames, and then starts or awaits the fsync that Options.SyncEvery requires. It promises
-// durability only if SyncEvery is 1, and so returns the error of an fsync only in that case.
-func (q *Queue) put(frames []byte, n int64) error {
-	if q.Logged() {
-		return q.PutShared([]msglog.Write{{Data: slices.Clone(frames), Messages: n}})
-	}
-	// Each rolled segment stays open until a round has synced it. Once there are maxRolled of them, this put first
-	// waits for a round, which bounds the open files.
-	q.mu.Lock()
-	var behind *batch
-	if len(q.rolled) >= maxRolled {
-		behind = q.batch
-	}
-	q.mu.Unlock()
-	if behind != nil {
-		q.wait(behind) // an error belongs to the puts in that batch, not to this one
-	}
-
-	// batch is the group of puts that share the next fsync, and unsynced is the number of its messages.
-	var batch *batch
-	var unsynced int64
-	err := q.putOrGiveBack(func() (err error) {
-		batch, unsynced, err = q.append(frames, n)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-
-	every := q.o.SyncEvery // if negative, no case applies
-	switch {
-	case every == 1:
-		err = q.wait(batch)
-	case every > 0 && unsynced >= 2*every:
-		// The background fsync has fallen behind. Waiting for it bounds the messages that a power failure can lose.
-		q.wait(batch) // the round reports the error
-	case every > 0:
-		// A background fsync starts after SyncEvery messages. It also starts as soon as a large segment is rolled, so
-		// that the fsync of that segment overlaps the next writes. Small segments fill too often to get an fsync each.
-		q.mu.Lock()
-		filledLargeSegment := len(q.rolled) > 0 && q.o.MaxBytesPerFile >= largeSegment
-		if unsynced >= every || filledLargeSegment {
-			q.armLocked(0) // the timer runs a round now
-		}
-		q.mu.Unlock()
-	}
-	return err
 }
 
 // putOrGiveBack calls an append, and repeats it if the disk is full and consumed segments can be removed. A failed

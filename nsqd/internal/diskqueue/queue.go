@@ -31,8 +31,8 @@ type Options struct {
 
 	// SyncEvery (--sync-every, default 2500) is the number of messages after which a background
 	// fsync starts. With twice that number unsynced, Put waits for the fsync. A full segment of at
-	// least 16 MiB starts one too. If SyncEvery is 1, Put returns only after its messages are synced.
-	// If it is negative, only Sync, SyncTimeout and Close cause an fsync.
+	// least 16 MiB starts one too. If SyncEvery is
+	// negative, only Sync, SyncTimeout and Close cause an fsync.
 	SyncEvery int64
 
 	// SyncTimeout (--sync-timeout, default 2s) is the maximum time between a change and the sync of

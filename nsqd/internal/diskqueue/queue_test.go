@@ -65,11 +65,13 @@ func mustOpen(t testing.TB, dir string, o Options) *Queue {
 
 // Put is PutFrames for separate messages.
 func (q *Queue) Put(messages ...[]byte) error {
-	var frames []byte
+	frames := buffers.Get().(*[]byte) // the benchmarks must not measure its allocation
+	defer buffers.Put(frames)
+	*frames = (*frames)[:0]
 	for _, m := range messages {
-		frames = append(binary.BigEndian.AppendUint32(frames, uint32(len(m))), m...)
+		*frames = append(binary.BigEndian.AppendUint32(*frames, uint32(len(m))), m...)
 	}
-	return q.PutFrames(frames, len(messages))
+	return q.PutFrames(*frames, len(messages))
 }
 
 // nextReleased is Next, and releases the messages.

@@ -27,7 +27,7 @@ func newBatch() *batch { return &batch{done: make(chan struct{})} }
 //
 // It returns an error if the fsync that covers the most recent Put failed. That segment then
 // receives no more messages, because a later fsync of it cannot be trusted. With concurrent
-// writers, only SyncEvery 1 gives each of them the result for its own messages.
+// writers, the most recent Put may be another writer's, so only Durable covers a writer's own messages.
 func (q *Queue) Sync() error {
 	q.mu.Lock()
 	b := q.batch

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
+
+	"nsqraft/nsqd/internal/varint"
 )
 
 const (
@@ -78,30 +80,4 @@ func appendBytes[T string | []byte](b []byte, content T) []byte {
 	return append(appendNumbers(b, int64(len(content))), content...)
 }
 
-// A decoder reads the fields of records. After an invalid field, it has no more bytes.
-type decoder struct {
-	rest    []byte
-	invalid bool
-}
-
-func (d *decoder) number() int64 {
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 || v > 1<<60 { // sums of such numbers do not overflow
-		*d = decoder{invalid: true}
-		return 0
-	}
-	d.rest = d.rest[n:]
-	return int64(v)
-}
-
-func (d *decoder) position() Position { return Position{d.number(), d.number()} }
-
-func (d *decoder) bytes() (b []byte) {
-	n := d.number()
-	if n > int64(len(d.rest)) {
-		*d = decoder{invalid: true}
-		return nil
-	}
-	b, d.rest = d.rest[:n], d.rest[n:]
-	return b
-}
+func readPosition(d *varint.Reader) Position { return Position{d.Number(), d.Number()} }

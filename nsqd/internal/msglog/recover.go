@@ -2,11 +2,10 @@ package msglog
 
 import (
 	"bytes"
-	"errors"
-	"io/fs"
 	"path/filepath"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/varint"
 )
 
 // A Recovery is the last commit of a stored log. The zero value stands for a directory without a log.
@@ -79,17 +78,9 @@ func (r *Recovery) Relocate(places map[string]Position, count func([]byte) int) 
 
 // Recover reads the log in dir. It changes no file, and needs no disk space.
 func Recover(fsys datadir.FS, dir string) (Recovery, error) {
-	var files [2][]byte
-	for i, name := range FileNames {
-		// The page cache may have a generation whose fsync has failed. A log that continued that one would overwrite
-		// the last durable generation.
-		path := filepath.Join(dir, name)
-		datadir.SyncAndEvict(fsys, path) // a failure loses no completed commit
-
-		var err error
-		if files[i], err = datadir.ReadFile(fsys, path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return Recovery{}, err
-		}
+	files, err := datadir.ReadLog(fsys, dir, FileNames)
+	if err != nil {
+		return Recovery{}, err
 	}
 	return parse(files), nil
 }
@@ -189,11 +180,11 @@ func (r *Recovery) apply(blocks []block, length int64) {
 			break
 		}
 		readable += int64(len(b.bytes))
-		d := decoder{rest: b.bytes[headerSize:]}
-		for len(d.rest) > 0 {
-			r.applyRecord(&d, b.at+int64(len(b.bytes)-len(d.rest)), bodies)
+		d := varint.Reader{Rest: b.bytes[headerSize:]}
+		for len(d.Rest) > 0 {
+			r.applyRecord(&d, b.at+int64(len(b.bytes)-len(d.Rest)), bodies)
 		}
-		r.Damaged = r.Damaged || d.invalid
+		r.Damaged = r.Damaged || d.Invalid
 	}
 	r.Damaged = r.Damaged || readable < length
 
@@ -209,17 +200,17 @@ func (r *Recovery) apply(blocks []block, length int64) {
 }
 
 // applyRecord applies the next record of d, which is at the given position of its generation.
-func (r *Recovery) applyRecord(d *decoder, record int64, bodies map[int64]*Body) {
-	kind := d.number()
+func (r *Recovery) applyRecord(d *varint.Reader, record int64, bodies map[int64]*Body) {
+	kind := d.Number()
 	if kind == kindBody {
-		bodies[record] = &Body{Messages: d.number(), Data: d.bytes()}
+		bodies[record] = &Body{Messages: d.Number(), Data: d.Bytes()}
 		return
 	}
 
-	name := string(d.bytes())
+	name := string(d.Bytes())
 	switch {
 	case !filepath.IsLocal(name) || filepath.Base(name) != name:
-		*d = decoder{invalid: true}
+		d.Fail()
 	case kind == kindStream:
 		if r.streams[name] == nil {
 			r.streams[name] = new(recoveredStream)
@@ -229,19 +220,19 @@ func (r *Recovery) applyRecord(d *decoder, record int64, bodies map[int64]*Body)
 		delete(r.streams, name)
 		delete(r.small, name)
 	case kind == kindContent:
-		r.small[name] = bytes.Clone(d.bytes())
+		r.small[name] = bytes.Clone(d.Bytes())
 	case kind == kindRemoved:
 		r.small[name] = nil
 	default:
-		*d = decoder{invalid: true}
+		d.Fail()
 	}
 }
 
 // apply applies the fields of a stream's record that follow its name.
-func (s *recoveredStream) apply(d *decoder, record int64, bodies map[int64]*Body) {
-	released, stored, at := d.position(), d.position(), d.position()
-	for n := d.number(); n > 0 && !d.invalid; n-- {
-		if body := bodies[record-d.number()]; body != nil { // otherwise its block is damaged
+func (s *recoveredStream) apply(d *varint.Reader, record int64, bodies map[int64]*Body) {
+	released, stored, at := readPosition(d), readPosition(d), readPosition(d)
+	for n := d.Number(); n > 0 && !d.Invalid; n-- {
+		if body := bodies[record-d.Number()]; body != nil { // otherwise its block is damaged
 			s.appends = append(s.appends, recoveredAppend{at, body})
 			at.Offset += int64(len(body.Data))
 		} else {

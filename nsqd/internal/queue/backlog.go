@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
@@ -160,7 +161,7 @@ func (b *backlog) putOnDisk(batch []chunk, place placement) error {
 	if err == nil {
 		return nil
 	}
-	if !stored && diskspace.IsFull(err) {
+	if !stored && datadir.IsFull(err) {
 		b.store.reserve.Refused(diskspace.Refusal{Queues: backlogs{b}, Size: diskSize(batch), Err: err})
 	}
 	return err

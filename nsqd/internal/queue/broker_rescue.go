@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
@@ -20,7 +21,7 @@ func (b *backlog) salvage(batch []chunk) error {
 
 	// On a full disk, the remaining space is for messages. After any other error, an append to the deadline
 	// file may still succeed, because it needs no fsync.
-	withDeadlines := hasDeferred(left) && !diskspace.IsFull(err) && b.store.deadlines.ResumeFile() == nil
+	withDeadlines := hasDeferred(left) && !datadir.IsFull(err) && b.store.deadlines.ResumeFile() == nil
 
 	for i, p := range left {
 		if withDeadlines {
@@ -42,7 +43,7 @@ func (b *backlog) salvage(batch []chunk) error {
 // not held.
 func (b *backlog) salvageOrRescue(batch []chunk) error {
 	left, err := b.write(batch)
-	if !diskspace.IsFull(err) {
+	if !datadir.IsFull(err) {
 		return b.salvage(left)
 	}
 	queue := diskspace.RescuedQueue{Name: b.store.name}
@@ -89,7 +90,7 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 			return false, b.store.Sync()
 		}
 	}
-	if !diskspace.IsFull(err) {
+	if !datadir.IsFull(err) {
 		return false, err
 	}
 	if tt.env.reserve == nil {

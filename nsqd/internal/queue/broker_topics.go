@@ -10,9 +10,9 @@ import (
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
-	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 )
 
@@ -53,7 +53,7 @@ func (tt *topicTable) close() error {
 	// Write all messages before syncing any, so that a kill during the slow fsyncs loses nothing.
 	errs = append(errs, parallel.Try(topics, func(t *Topic) error {
 		t.beginClose()
-		if err := t.flush(); !diskspace.IsFull(err) { // otherwise close tries again, and reports any loss
+		if err := t.flush(); !datadir.IsFull(err) { // otherwise close tries again, and reports any loss
 			return err
 		}
 		return nil

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -148,7 +148,7 @@ func TestShutdownLosesNothingWhileAnotherProgramKeepsWriting(t *testing.T) {
 	stop.Store(true)
 	writer.Wait()
 	other.Close()
-	if err != nil && !diskspace.IsFull(err) { // the queues' positions may lack space
+	if err != nil && !datadir.IsFull(err) { // the queues' positions may lack space
 		t.Error(err)
 	}
 	if got := startServer(t, volume).topics.unfinishedCount(); got != topics*each {

@@ -18,6 +18,7 @@ import (
 
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/testing/seeded"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit"
@@ -103,7 +104,7 @@ func (r *stopRig) closeOnAFullDisk() error {
 	r.T.Helper()
 	r.CloseMayFail = true
 	err := r.Close()
-	if err != nil && !diskspace.IsFull(err) {
+	if err != nil && !datadir.IsFull(err) {
 		r.T.Errorf("the shutdown returned %v", err)
 	}
 	return err
@@ -256,7 +257,7 @@ func stopAtRandom(t *testing.T, rng *rand.Rand) {
 				}
 				if err := r.publish(count, size, delay); errors.Is(err, ErrClosing) {
 					return
-				} else if err != nil && !diskspace.IsFull(err) {
+				} else if err != nil && !datadir.IsFull(err) {
 					t.Error(err)
 				}
 			}

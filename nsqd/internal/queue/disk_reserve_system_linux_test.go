@@ -320,7 +320,7 @@ func TestFullDiskRecoversWhenAnotherProgramClosesRemovedSegments(t *testing.T) {
 					l.T.Errorf("%d deliveries, want %d", got, want)
 				}
 				r.sleep(3 * diskspace.ProbeInterval)
-				if _, err := os.Stat(segment.Name()); !errors.Is(err, os.ErrNotExist) || !diskspace.IsFull(l.Health()) {
+				if _, err := os.Stat(segment.Name()); !errors.Is(err, os.ErrNotExist) || !datadir.IsFull(l.Health()) {
 					l.T.Errorf("while the segment is open: health %v; want a full disk without the segment\n%s", l.Health(), describeVolume(dir))
 				}
 

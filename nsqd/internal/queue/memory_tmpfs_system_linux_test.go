@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"nsqraft/internal/server/pacing"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // The test is not parallel, because it sets the gauge of the process.
@@ -87,7 +87,7 @@ func TestFilesOnTmpfsTakeAtMostHalfOfTheMemoryLimit(t *testing.T) {
 						accepted++
 					}
 					used := dataPathBytes(t, dir, "*.*")
-					if !diskspace.IsFull(err) || !strings.Contains(err.Error(), "put --data-path on a disk") || used > limit/2 || used < limit/8*3 {
+					if !datadir.IsFull(err) || !strings.Contains(err.Error(), "put --data-path on a disk") || used > limit/2 || used < limit/8*3 {
 						t.Fatalf("round %d: with %d bytes of files, a publish returned %v", round, used, err)
 					}
 					for _, r := range rigs {

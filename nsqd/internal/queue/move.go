@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
@@ -164,7 +165,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 
 	// A failure after the write would repeat the messages with each attempt.
 	if err := d.reserve().Spend(t.env.metadata.Persist); err != nil {
-		if diskspace.IsFull(err) {
+		if datadir.IsFull(err) {
 			t.env.reserve.Yield()
 		}
 		return 0, err
@@ -181,7 +182,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	s, receipt, err := d.write(channels, bodies)
 
 	// On a full disk, only a move that fits can free the source's space.
-	for diskspace.IsFull(err) && !d.likePublish && len(bodies) > 1 {
+	for datadir.IsFull(err) && !d.likePublish && len(bodies) > 1 {
 		mayBePartlyWritten := len(channels) > 1 && !errors.Is(err, diskspace.ErrReserved)
 		if mayBePartlyWritten { // another attempt would repeat the messages in the channels that have them
 			break
@@ -192,7 +193,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	}
 	defer receipt.Wait() // keeps a long series of moves, or of failed attempts, from outrunning the replica
 	defer written()
-	if diskspace.IsFull(err) {
+	if datadir.IsFull(err) {
 		t.env.reserve.Yield()
 	}
 	if err != nil {

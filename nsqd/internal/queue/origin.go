@@ -12,12 +12,12 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/protocol"
-	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -98,7 +98,7 @@ func (t *Topic) withOrigins(batch []chunk, origins [][]byte, queues int, queue f
 	failed := t.dead.origins.Append(entries, func() bool {
 		t.env.reserve.Wrote(size)
 		err = queue()
-		return !diskspace.IsFull(err) || queues > 1 // otherwise retries would fill the disk with obsolete origins
+		return !datadir.IsFull(err) || queues > 1 // otherwise retries would fill the disk with obsolete origins
 	})
 	if errors.Is(failed, origin.ErrRemoved) {
 		return ErrClosing
@@ -290,7 +290,7 @@ func (q Ref) addRecords(ctx context.Context, ids idFilter) error {
 
 	if err := q.store.SyncPositions(); errors.Is(err, diskqueue.ErrClosed) {
 		return ErrClosing
-	} else if !diskspace.IsFull(err) { // a full disk needs the space more than duplicates need their origins
+	} else if !datadir.IsFull(err) { // a full disk needs the space more than duplicates need their origins
 		return err
 	}
 	return nil

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskqueue"
-	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
@@ -408,7 +408,7 @@ func (r *remover) removeUnlocking(g *removalGroup) (err error) {
 		r.progress.Pending -= int64(n)
 	}
 
-	r.diskFull = r.diskFull || diskspace.IsFull(err)
+	r.diskFull = r.diskFull || datadir.IsFull(err)
 	if err == nil || r.To != nil {
 		return err
 	}

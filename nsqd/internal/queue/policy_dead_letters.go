@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
-	"nsqraft/nsqd/internal/queue/internal/diskspace"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 const (
@@ -290,7 +290,7 @@ func (e *enforcer) countMovedLocked(p policy.Policy) func([]*Message) {
 
 // setBlockedLocked records the result of a move, and delays the next one after an error.
 func (e *enforcer) setBlockedLocked(err error) {
-	e.targetFull, e.diskFull = errors.Is(err, ErrQueueFull), diskspace.IsFull(err)
+	e.targetFull, e.diskFull = errors.Is(err, ErrQueueFull), datadir.IsFull(err)
 	if err == nil {
 		e.counts.Blocked, e.counts.BlockedSince, e.retryAt = "", 0, 0
 		return

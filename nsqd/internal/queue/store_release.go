@@ -3,7 +3,7 @@ package queue
 import (
 	"cmp"
 
-	"nsqraft/nsqd/internal/queue/internal/diskspace"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A releaser gives up the held records of a store, and frees their disk space.
@@ -15,7 +15,7 @@ type releaser interface {
 
 // empty drops all messages.
 func (s *store) empty() error {
-	if err := s.deadlines.Empty(s.queue.Empty); !diskspace.IsFull(err) { // the messages are gone, and only the positions lack space
+	if err := s.deadlines.Empty(s.queue.Empty); !datadir.IsFull(err) { // the messages are gone, and only the positions lack space
 		return err
 	}
 	return nil

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"path/filepath"
+
+	"nsqraft/nsqd/internal/varint"
 )
 
 const (
@@ -16,9 +18,6 @@ const (
 
 	// firstFrame is the offset of a generation in its file. The end mark before it has its own page.
 	firstFrame = 4096
-
-	// maxOffset bounds the integers of a record, so that their sums do not overflow.
-	maxOffset = 1 << 60
 )
 
 // FileNames has the file of the even generations, and that of the odd ones.
@@ -77,59 +76,29 @@ type record struct {
 	data   []byte // a part of the frame
 }
 
-// A decoder reads the records of a frame.
-type decoder struct {
-	frame, rest []byte
-	invalid     bool
-}
-
-func (d *decoder) number() int64 {
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 || v > maxOffset {
-		d.invalid = true
-		return 0
-	}
-	d.rest = d.rest[n:]
-	return int64(v)
-}
-
-// slice returns n bytes of b at the offset.
-func (d *decoder) slice(b []byte, offset, n int64) []byte {
-	if offset+n > int64(len(b)) {
-		d.invalid = true
-		return nil
-	}
-	return b[offset : offset+n]
-}
-
-// bytes reads a length and that many bytes.
-func (d *decoder) bytes() []byte {
-	n := d.number()
-	b := d.slice(d.rest, 0, n)
-	d.rest = d.rest[len(b):]
-	return b
-}
-
-// next decodes a record. d.rest is not empty.
-func (d *decoder) next() (r record, ok bool) {
-	r.kind = kind(d.rest[0])
-	d.rest = d.rest[1:]
-	r.name = string(d.bytes())
+// readRecord decodes the next record of a frame. d.Rest is not empty.
+func readRecord(d *varint.Reader, frame []byte) (r record, ok bool) {
+	r.kind = kind(d.Rest[0])
+	d.Rest = d.Rest[1:]
+	r.name = string(d.Bytes())
 	switch r.kind {
 	case kindSize:
-		r.offset = d.number()
+		r.offset = d.Number()
 	case kindData:
-		r.offset = d.number()
-		r.data = d.bytes()
+		r.offset = d.Number()
+		r.data = d.Bytes()
 	case kindSame:
-		r.offset = d.number()
-		n := d.number()
-		r.data = d.slice(d.frame, d.number(), n)
+		r.offset = d.Number()
+		n, from := d.Number(), d.Number()
+		if from+n > int64(len(frame)) {
+			return r, false
+		}
+		r.data = frame[from : from+n]
 	case kindContent:
-		r.data = d.bytes()
+		r.data = d.Bytes()
 	case kindEnd, kindRemoved:
 	default:
 		return r, false
 	}
-	return r, !d.invalid && filepath.IsLocal(r.name) && filepath.Base(r.name) == r.name
+	return r, !d.Invalid && filepath.IsLocal(r.name) && filepath.Base(r.name) == r.name
 }

@@ -5,11 +5,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
 	"slices"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/varint"
 )
 
 // ErrDamaged means that a completed commit is unreadable. Such a log cannot be applied, because it would undo
@@ -131,12 +130,9 @@ func hasFrameAfter(b []byte, h header) bool {
 
 // readPlan reads the log in dir. A missing log gives an empty plan.
 func readPlan(fsys datadir.FS, dir string) (plan, error) {
-	var stored [2][]byte
-	for i, name := range FileNames {
-		var err error
-		if stored[i], err = datadir.ReadFile(fsys, filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return plan{}, err
-		}
+	stored, err := datadir.ReadLog(fsys, dir, FileNames)
+	if err != nil {
+		return plan{}, err
 	}
 	return parsePlan(stored)
 }
@@ -189,8 +185,8 @@ func parsePlan(stored [2][]byte) (plan, error) {
 	}
 
 	for _, frame := range frames {
-		for d := (decoder{frame: frame, rest: frame[headerSize:]}); len(d.rest) > 0; {
-			r, ok := d.next()
+		for d := (varint.Reader{Rest: frame[headerSize:]}); len(d.Rest) > 0; {
+			r, ok := readRecord(&d, frame)
 			if !ok { // the frame's checksum is correct, so this is no torn write
 				return plan{}, fmt.Errorf("%w: it has an invalid record", ErrDamaged)
 			}

@@ -15,9 +15,6 @@ import (
 // not change the log, so it can be repeated after an error or a crash. The caller must know that no other program has
 // changed the files. After ErrDamaged, no file has changed.
 func Recover(fsys datadir.FS, dir string) (found bool, err error) {
-	for _, name := range FileNames { // the page cache may have a generation whose fsync has failed
-		datadir.SyncAndEvict(fsys, filepath.Join(dir, name)) // a failure loses no completed commit
-	}
 	p, err := readPlan(fsys, dir)
 	if err != nil {
 		return false, err

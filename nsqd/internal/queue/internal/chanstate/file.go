@@ -54,7 +54,7 @@ func (f *File) Write(s *State, u datadir.Urgency) error {
 		}
 		return datadir.ReplaceFile(f.fs, f.path, content)
 	})
-	if diskspace.IsFull(err) && f.overwrite(content) {
+	if datadir.IsFull(err) && f.overwrite(content) {
 		return nil
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 
 	"nsqraft/nsqd/internal/diskqueue"
+	"nsqraft/nsqd/internal/varint"
 )
 
 // NAME.state.dat, format 1, has a header with big-endian integers:
@@ -143,35 +144,24 @@ func decodeState(file []byte) (State, error) {
 	if length > int64(len(content)) || crc32.Checksum(content[:length], castagnoli) != binary.BigEndian.Uint32(file[5:]) {
 		return State{}, errStateDamaged
 	}
-	d := stateDecoder{rest: content[:length]}
+	d := stateDecoder{varint.Reader{Rest: content[:length]}}
 	s := State{Start: d.position(), Tail: d.position()}
-	for n := d.number(32); n > 0 && !d.failed; n-- {
+	for n := d.number(32); n > 0 && !d.Invalid; n-- {
 		s.Ranges = append(s.Ranges, Range{d.position(), int64(d.number(32)), d.number(64), d.state()})
 	}
-	for n := d.number(32); n > 0 && !d.failed; n-- {
+	for n := d.number(32); n > 0 && !d.Invalid; n-- {
 		s.Unread = append(s.Unread, Unread{Span{d.position(), d.position()}, d.number(64), uint32(d.number(32)), d.state()})
 	}
-	if d.failed || len(d.rest) > 0 {
+	if d.Invalid || len(d.Rest) > 0 {
 		return State{}, errStateDamaged
 	}
 	return s, nil
 }
 
-type stateDecoder struct {
-	rest   []byte
-	failed bool
-}
+type stateDecoder struct{ varint.Reader }
 
 // number returns the next number, which must fit in the given number of bits.
-func (d *stateDecoder) number(bits int) uint64 {
-	n, size := binary.Uvarint(d.rest)
-	if size <= 0 || n>>bits != 0 {
-		d.failed = true
-		return 0
-	}
-	d.rest = d.rest[size:]
-	return n
-}
+func (d *stateDecoder) number(bits int) uint64 { return d.AtMost(1<<bits - 1) }
 
 func (d *stateDecoder) position() diskqueue.Position {
 	return diskqueue.Position{Segment: int64(d.number(62)), Offset: int64(d.number(62))}

@@ -203,7 +203,7 @@ func (m *Metadata) write() error {
 	}
 	*buffer = b
 	if err := m.reserve.Spend(int64(len(b)), func() error { return datadir.ReplaceFile(m.fs, path, b) }); err != nil &&
-		!(diskspace.IsFull(err) && hasContent(m.fs, path, b)) {
+		!(datadir.IsFull(err) && hasContent(m.fs, path, b)) {
 		return fsutil.ExplainPermission(err, m.opts.DataPath)
 	}
 	m.saved.Store(current)
@@ -237,7 +237,7 @@ func hasContent(fsys datadir.FS, path string, b []byte) bool {
 // PersistSetting is Persist after a pause or unpause, which has already taken effect. A full disk is not
 // an error if it does not stop traffic either: the write is retried, and a shutdown uses the reserve.
 func (m *Metadata) PersistSetting() error {
-	if err := m.Persist(); !diskspace.IsFull(err) || !options.KeepsMessagesInMemory(m.opts) {
+	if err := m.Persist(); !datadir.IsFull(err) || !options.KeepsMessagesInMemory(m.opts) {
 		return err
 	}
 	return nil

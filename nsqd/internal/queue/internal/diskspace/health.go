@@ -69,7 +69,7 @@ func (h *Health) Failed(name string, err error) {
 func (h *Health) FailedUntilSuccess(name string, err error) { h.record(name, err, false) }
 
 func (h *Health) record(name string, err error, testable bool) {
-	if h.survivesFullDisk != nil && IsFull(err) && h.survivesFullDisk(name) {
+	if h.survivesFullDisk != nil && datadir.IsFull(err) && h.survivesFullDisk(name) {
 		return
 	}
 	h.mu.Lock()
@@ -137,11 +137,6 @@ func (h *Health) Err() error {
 		return nil
 	}
 	return h.failures[slices.Min(slices.Collect(maps.Keys(h.failures)))].err
-}
-
-// IsFull reports whether err means that the disk is full or the quota is exceeded.
-func IsFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // isDeviceFailure reports whether err means that the device has failed or become read-only.

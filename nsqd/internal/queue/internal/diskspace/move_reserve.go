@@ -154,7 +154,7 @@ func (m *MoveReserve) grow() (lacking bool, err error) {
 	err = f.allocate(size, n)
 	m.reserve.Wrote(n)
 	f.stat()
-	if IsFull(err) {
+	if datadir.IsFull(err) {
 		return true, nil
 	}
 	return err == nil && missing-n >= BlockSize, err
@@ -230,11 +230,11 @@ func (m *MoveReserve) beginSpending() (end func()) {
 // not reflect a quota.
 func (m *MoveReserve) Spend(write func() error) error {
 	err := write()
-	if m == nil || !IsFull(err) || m.file.size.Load() == 0 {
+	if m == nil || !datadir.IsFull(err) || m.file.size.Load() == 0 {
 		return err
 	}
 	defer m.beginSpending()()
-	for n := int64(rewriteMargin); IsFull(err) && m.file.shrinkBy(n, keepNothing); n *= 2 {
+	for n := int64(rewriteMargin); datadir.IsFull(err) && m.file.shrinkBy(n, keepNothing); n *= 2 {
 		err = write()
 	}
 	return err

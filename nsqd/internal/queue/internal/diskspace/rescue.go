@@ -108,7 +108,7 @@ func (r *Reserve) storeRescued() (saved int, err error) {
 	}
 	if saved, err = writeRescued(r.file.fs, f.path, f.stat(), r.rescue.queues); err == nil && saved > 0 {
 		err = renameDurably(r.file.fs, f.path, filepath.Join(filepath.Dir(f.path), rescueFileName))
-		if IsFull(err) { // even a new name can need space, so the next start also looks into the reserve's file
+		if datadir.IsFull(err) { // even a new name can need space, so the next start also looks into the reserve's file
 			f.rescued.Store(true)
 			err = f.fs.SyncDir(filepath.Dir(f.path))
 		}

@@ -180,7 +180,7 @@ func (r *Reserve) grow(target, accepted int64) (refused bool, err error) {
 	err = f.allocate(size, n)
 	r.measure() // first, so that the space never counts both as free and as allocated
 	f.stat()
-	if IsFull(err) {
+	if datadir.IsFull(err) {
 		return r.freeBytes() >= n+publishMargin, nil
 	}
 	return false, err
@@ -261,11 +261,11 @@ func (r *Reserve) Spend(size int64, write func() error) error {
 	if r == nil {
 		return err
 	}
-	for more := true; more && IsFull(err) && r.file.spending.Load() > 0; {
+	for more := true; more && datadir.IsFull(err) && r.file.spending.Load() > 0; {
 		more = r.file.shrinkBy(RoundUp(size)+BlockSize, r.committed)
 		err = write()
 	}
-	if IsFull(err) {
+	if datadir.IsFull(err) {
 		r.measure()
 	}
 	return err
