@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+
+	"nsqraft/internal/fsutil"
 )
 
 // This file has the format of the checksum files, which the package comment describes, and the
@@ -120,7 +122,7 @@ func (r *entryReader) load(index int64) error {
 	r.first = index
 	r.buf = buf[:0]
 	err := r.q.retryRead(func() error {
-		n, err := r.file.ReadAt(buf, index*entrySize)
+		n, err := fsutil.ZeroLost(r.file).ReadAt(buf, index*entrySize) // a failed fsync can leave such blocks
 		if err == nil || errors.Is(err, io.EOF) {
 			r.buf = buf[:n-n%entrySize]
 			err = nil

@@ -44,7 +44,7 @@ func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 		if r.file == nil {
 			// The entryReader has met a bad sector and treated the file as empty. Truncating to keep would drop valid
 			// entries.
-			err = syscall.EIO
+			err = fmt.Errorf("%w: %w", errBadSector, syscall.EIO)
 		}
 	}
 	if err == nil && size > keep {

@@ -247,6 +247,9 @@ func Spill(dir, name string, o Options, at msglog.Position, parts [][]byte) erro
 
 	return datadir.StoreEnd(q.o.FS, q.dir.path(q.file(at.Segment)), at.Offset, func(f file) error {
 		f, err := q.withChecksums(&segment{number: at.Segment, size: at.Offset}, f)
+		if errors.Is(err, errBadSector) { // a run cannot move to another segment, and readers ignore such a file anyway
+			q.o.FS.Truncate(q.dir.path(q.checksumFile(at.Segment)), 0) // the next attempt succeeds, or repeats this
+		}
 		if err != nil {
 			return err
 		}
