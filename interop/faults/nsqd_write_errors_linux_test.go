@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"os"
 	"os/exec"
 	"slices"
 	"syscall"
@@ -158,22 +159,60 @@ func TestTemporaryWriteErrorsLoseNothing(t *testing.T) {
 	checkWriteErrors(t, shipped.Packaged, thinpool.NewExt4)
 }
 
-// lostPublishes has sequences in which the kernel discards the new blocks of a refused publish.
-var lostPublishes = map[string]func(*thinHost){
-	"header without body and checksum": func(h *thinHost) {
-		for range 107 { // the next checksum needs a new block
+// lostPublishes has sequences in which the kernel discards the new blocks of the message log or of a spill.
+var lostPublishes = map[string]struct {
+	syncTimeout string // with 1h, the log keeps a refused publish, so that the next one needs new blocks too
+	sequence    func(*thinHost)
+}{
+	"large commit after small ones": {"1h", func(h *thinHost) {
+		for range 107 {
 			h.site.must(h.publish(100))
 		}
 		h.site.must(h.syncQueueFiles())
 		h.losePublish(1, 300_000)
-	},
-	"one message between two gaps": func(h *thinHost) {
+	}},
+	"one message between two lost commits": {"1h", func(h *thinHost) {
 		h.mustPublish(1)
 		h.losePublish(300, 1000)
 		h.awaitRepair()
-		h.site.must(h.publish(9000)) // ends in a new block, so the next header is lost too
+		h.site.must(h.publish(9000))
 		h.losePublish(300, 1000)
-	},
+	}},
+	"spilled header without body and checksum": {"2s", func(h *thinHost) {
+		for range 107 { // the next checksum needs a new block
+			h.site.must(h.publish(100))
+		}
+		h.awaitSpill()
+		h.loseSpill(20_000)
+	}},
+	"one message between two lost spills": {"2s", func(h *thinHost) {
+		h.mustPublish(1)
+		h.awaitSpill()
+		h.loseSpill(20_000)
+		h.awaitSpill()
+		h.site.must(h.publish(9000))
+		h.awaitSpill()
+		h.loseSpill(20_000)
+	}},
+}
+
+// awaitSpill waits until the channels' files have all acknowledged messages, and nsqd is healthy.
+func (h *thinHost) awaitSpill() {
+	h.site.awaitBacklogInFiles(h.broker, len(h.acked))
+	harness.AwaitPing(h.T, h.Process, h.HTTP)
+}
+
+// loseSpill lets the spill of an acknowledged message fail, and evicts its pages before the errors end.
+func (h *thinHost) loseSpill(size int) {
+	h.site.must(h.publish(size))
+	h.Halt() // postpones the spill
+	h.volume.Exhaust()
+	log, err := os.Stat(h.Log)
+	h.site.must(err)
+	h.MustSignal(syscall.SIGCONT)
+	h.site.await("the spill fails", h.Logs("from the message log to their file: fdatasync "+h.data+"/t:", log.Size()))
+	h.volume.Evict()
+	h.volume.Extend()
 }
 
 // syncQueueFiles syncs the channels' segments and checksum files from another process.
@@ -187,10 +226,13 @@ func (h *thinHost) losePublish(messages, size int) {
 	h.site.must(err)
 	defer c.Close()
 
+	log, err := os.Stat(h.Log)
+	h.site.must(err)
 	h.volume.Exhaust()
 	if c.Do(harness.MPub("t", slices.Repeat([]string{checkedBody(1, 0, 0, size)}, messages)...)) == nil {
 		h.T.Fatal("a publish was acknowledged in an exhausted pool")
 	}
+	h.site.await("the commit fails", h.Logs("commit the message log: fdatasync ", log.Size()))
 	h.syncQueueFiles() // fails; an eviction skips dirty pages
 	h.volume.Evict()
 	h.volume.Extend()
@@ -210,14 +252,14 @@ func (h *thinHost) awaitRepair() {
 
 // checkLostPublishes calls interrupt after each sequence, before a publish has caused the repair.
 func checkLostPublishes(t *testing.T, profile shipped.Profile, newVolume func(testing.TB) *thinpool.Volume, interrupt func(*thinHost)) {
-	for name, sequence := range lostPublishes {
+	for name, tt := range lostPublishes {
 		t.Run(name, func(t *testing.T) {
 			h := &thinHost{site: newSite(t), volume: newVolume(t)}
-			h.broker = h.site.startShipped(profile, h.volume.Dir, "--sync-timeout=1h") // a failed periodic sync ends the segment
+			h.broker = h.site.startShipped(profile, h.volume.Dir, "--sync-timeout="+tt.syncTimeout)
 			h.createQueues()
 			h.awaitRepair()
 
-			sequence(h)
+			tt.sequence(h)
 			interrupt(h)
 			h.awaitRepair()
 			h.mustPublish(2)
