@@ -48,8 +48,8 @@ func (q *Queue) preserve(s *segment, first bool) {
 	// range may be anywhere before it, so all those bytes are recorded as corrupt. If the released position is at or
 	// before the start of s, readers pass all of s and record the range themselves.
 	released := q.releasedLocked()
-	if hasUnrecordedGap && released.segment == s.number && released.offset > 0 {
-		s.gaps.corrupt.add(0, released.offset)
+	if hasUnrecordedGap && released.Segment == s.number && released.Offset > 0 {
+		s.gaps.corrupt.add(0, released.Offset)
 		s.gaps.changed = true
 	}
 }

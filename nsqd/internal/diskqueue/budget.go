@@ -70,8 +70,8 @@ func (q *Queue) chargeLocked() {
 	var bytes int64
 	if !q.closed {
 		released := q.releasedLocked()
-		bytes = released.offset
-		for _, s := range q.segments[:q.indexLocked(released.segment)] {
+		bytes = released.Offset
+		for _, s := range q.segments[:q.indexLocked(released.Segment)] {
 			bytes += s.size
 		}
 	}

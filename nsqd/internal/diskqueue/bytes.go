@@ -7,13 +7,13 @@ func (q *Queue) Bytes() int64 {
 	return q.bytesFromLocked(q.releasedLocked())
 }
 
-func (q *Queue) bytesFromLocked(from position) (n int64) {
+func (q *Queue) bytesFromLocked(from Position) (n int64) {
 	for _, s := range q.segments {
 		switch {
-		case s.number > from.segment:
+		case s.number > from.Segment:
 			n += s.size
-		case s.number == from.segment:
-			n += max(0, s.size-from.offset)
+		case s.number == from.Segment:
+			n += max(0, s.size-from.Offset)
 		}
 	}
 	return n

@@ -214,5 +214,5 @@ func (w *window) endOfLoss(m *mismatch) (end, messages int64) {
 func (q *Queue) HasDamage() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return slices.ContainsFunc(q.segments[q.indexLocked(q.releasedLocked().segment):], func(s *segment) bool { return s.damaged })
+	return slices.ContainsFunc(q.segments[q.indexLocked(q.releasedLocked().Segment):], func(s *segment) bool { return s.damaged })
 }

@@ -117,7 +117,7 @@ func (q *Queue) removeChecksums(s *segment) error {
 // A power failure can lose the checksum file of a new segment. Such a segment gets an empty checksum file, so that
 // its messages count as unverified, also after another restart. With Options.Unchecked, the segment instead counts as
 // written without checksums.
-func (q *Queue) findChecksums(recorded position) error {
+func (q *Queue) findChecksums(recorded Position) error {
 	if q.o.MinMessage < headerSize { // the messages may be too short for the header that an entry describes
 		return nil
 	}
@@ -138,7 +138,7 @@ func (q *Queue) findChecksums(recorded position) error {
 
 		// The checksum file is missing. A power failure can have lost it only if s was not synced, and so starts at or
 		// after the recorded tail.
-		isNew := !position{segment: s.number}.before(recorded)
+		isNew := !Position{Segment: s.number}.Before(recorded)
 		// Put waits for a round once maxRolled rolled segments are unsynced. Only those and the last segment are
 		// therefore considered.
 		mayBeUnsynced := isNew && len(q.segments)-i <= maxRolled+1

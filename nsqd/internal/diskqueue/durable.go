@@ -6,7 +6,7 @@ import "fmt"
 // fsync does not change that, because the kernel may have dropped their pages.
 type failedSync struct {
 	err     error
-	end     position
+	end     Position
 	damaged bool // a read has since skipped data, so messages may be lost
 	logged  bool // only commits of a log have failed, which keeps the messages for its next one
 }
@@ -27,7 +27,7 @@ func (q *Queue) unsafeLocked() error {
 		return nil
 	}
 	// Once the affected messages were read intact and released, the disk need not have them.
-	if !q.unsafe.damaged && !q.releasedLocked().before(q.unsafe.end) {
+	if !q.unsafe.damaged && !q.releasedLocked().Before(q.unsafe.end) {
 		q.unsafe = nil
 		return nil
 	}

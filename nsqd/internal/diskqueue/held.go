@@ -12,7 +12,7 @@ import (
 
 // A held is a run of adjacent messages that Next has returned and that are not released.
 type held struct {
-	at      position // start of the first message
+	at      Position // start of the first message
 	end     int64    // offset after the last message
 	number  int64    // of the first message; consecutive across the runs of a queue
 	lengths []int32
@@ -24,12 +24,12 @@ const maxRun = 256
 
 // holdLocked records that Next returns messages of the given lengths, which lie between at and the
 // offset end.
-func (q *Queue) holdLocked(at position, end int64, lengths []int32) {
+func (q *Queue) holdLocked(at Position, end int64, lengths []int32) {
 	q.holding += int64(len(lengths))
 	var number int64
 	if len(q.held) > 0 {
 		last := &q.held[len(q.held)-1]
-		if at == (position{last.at.segment, last.end}) && len(last.lengths)+len(lengths) <= maxRun {
+		if at == (Position{last.at.Segment, last.end}) && len(last.lengths)+len(lengths) <= maxRun {
 			last.lengths = append(last.lengths, lengths...)
 			last.end = end
 			return
@@ -52,28 +52,27 @@ func (q *Queue) Held(i int64) Record {
 	defer q.mu.Unlock()
 	number := q.held[0].number + i
 	run := &q.held[sort.Search(len(q.held), func(i int) bool { return q.held[i].number > number })-1]
-	offset := run.at.offset
+	offset := run.at.Offset
 	before := number - run.number
 	for _, length := range run.lengths[:before] {
 		offset += prefix + int64(length)
 	}
-	return Record{Position{run.at.segment, offset}, int(run.lengths[before])}
+	return Record{Position{run.at.Segment, offset}, int(run.lengths[before])}
 }
 
-// HeldBefore returns the number of held messages that start before p. It does no I/O.
-func (q *Queue) HeldBefore(p Position) int64 {
+// HeldBefore returns the number of held messages that start before limit. It does no I/O.
+func (q *Queue) HeldBefore(limit Position) int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	limit := position{p.Segment, p.Offset}
-	runs := sort.Search(len(q.held), func(i int) bool { return !q.held[i].at.before(limit) })
+	runs := sort.Search(len(q.held), func(i int) bool { return !q.held[i].at.Before(limit) })
 	if runs == 0 {
 		return 0
 	}
 	run := &q.held[runs-1]
 	at := run.at
 	n := 0
-	for ; n < len(run.lengths) && at.before(limit); n++ {
-		at.offset += prefix + int64(run.lengths[n])
+	for ; n < len(run.lengths) && at.Before(limit); n++ {
+		at.Offset += prefix + int64(run.lengths[n])
 	}
 	return run.number + int64(n) - q.held[0].number
 }
@@ -201,7 +200,7 @@ func (q *Queue) strikeHeld(number int64) bool {
 // noteHeldGap is noteGap for a record whose message is lost or was corrected. It returns nil if the record was released.
 func (q *Queue) noteHeldGap(record Record, lost bool, reason string) *Damage {
 	q.mu.Lock()
-	if len(q.held) == 0 || (position{record.Segment, record.Offset}).before(q.held[0].at) {
+	if len(q.held) == 0 || record.Before(q.held[0].at) {
 		q.mu.Unlock()
 		return nil
 	}

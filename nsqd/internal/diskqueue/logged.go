@@ -125,21 +125,21 @@ func (q *Queue) addLoggedSegmentLocked() {
 }
 
 // releaseLoggedLocked gives up the messages of a Logged queue before a released position.
-func (q *Queue) releaseLoggedLocked(upTo position) {
-	if n := len(q.segments); n > 0 && upTo.offset > 0 {
-		if last := q.segments[n-1]; last.number == upTo.segment && last.run != nil && upTo.offset >= last.run.View().Stored {
+func (q *Queue) releaseLoggedLocked(upTo Position) {
+	if n := len(q.segments); n > 0 && upTo.Offset > 0 {
+		if last := q.segments[n-1]; last.number == upTo.Segment && last.run != nil && upTo.Offset >= last.run.View().Stored {
 			q.sealed = true
-			if upTo.offset == last.size { // the queue is drained, and an empty successor lets it forget the segment
+			if upTo.Offset == last.size { // the queue is drained, and an empty successor lets it forget the segment
 				q.addLoggedSegmentLocked()
 				q.advanceLocked()
 				upTo = q.head
 			}
 		}
 	}
-	q.stream.Release(msglog.Position{Segment: upTo.segment, Offset: upTo.offset})
+	q.stream.Release(msglog.Position(upTo))
 
 	// A round removes the segments that have a file.
-	n := q.indexLocked(upTo.segment)
+	n := q.indexLocked(upTo.Segment)
 	kept := slices.DeleteFunc(q.segments[:n], func(s *segment) bool { return s.run != nil && !s.run.HasFile() })
 	q.segments = slices.Delete(q.segments, len(kept), n)
 }
@@ -148,7 +148,7 @@ func (q *Queue) releaseLoggedLocked(upTo position) {
 // limits of Next, and consumes them. q.reading is held.
 func (q *Queue) takeLoggedLocked(s *segment, v msglog.View, maxMessages, maxBytes int) (messages [][]byte) {
 	q.lengths = q.lengths[:0]
-	to := q.head.offset
+	to := q.head.Offset
 	extents := v.From(to)
 	messages = make([][]byte, 0, max(1, min(int64(maxMessages), q.depth)))
 	for len(extents) > 0 {
@@ -171,13 +171,13 @@ func (q *Queue) takeLoggedLocked(s *segment, v msglog.View, maxMessages, maxByte
 
 // storedLocked reduces the state of a queue to the bytes that are in its files. These precede all others.
 func (q *Queue) storedLocked(s state) state {
-	for _, segment := range slices.Backward(q.segments[q.indexLocked(s.released.segment):]) {
+	for _, segment := range slices.Backward(q.segments[q.indexLocked(s.released.Segment):]) {
 		if segment.run == nil {
-			s.tail = position{segment.number, segment.size}
+			s.tail = Position{segment.number, segment.size}
 			break
 		}
 		v := segment.run.View()
-		s.tail = position{segment.number, v.Stored}
+		s.tail = Position{segment.number, v.Stored}
 		for _, x := range v.Extents {
 			s.depth -= x.Messages
 		}
@@ -185,7 +185,7 @@ func (q *Queue) storedLocked(s state) state {
 			break
 		}
 	}
-	if !s.released.before(s.tail) {
+	if !s.released.Before(s.tail) {
 		return state{released: s.tail, tail: s.tail}
 	}
 	return s
@@ -195,7 +195,7 @@ func (q *Queue) storedLocked(s state) state {
 func (q *Queue) holdsRunLocked() bool { return q.Logged() && q.stateLocked() != q.wholeStateLocked() }
 
 // bare reports whether the state refers to no file.
-func (s state) bare() bool { return s.released == s.tail && s.tail.offset == 0 }
+func (s state) bare() bool { return s.released == s.tail && s.tail.Offset == 0 }
 
 // adoptLogged prepares Open for the segments that the log has, and returns the positions to start from.
 func (q *Queue) adoptLogged(meta storedMeta) storedMeta {
@@ -210,7 +210,7 @@ func (q *Queue) adoptLogged(meta storedMeta) storedMeta {
 	}
 
 	// Before the stored tail, only the meta file has a depth. Its older read position just repeats some messages.
-	if at := (position{released.Segment, released.Offset}); !at.before(meta.tail) {
+	if at := Position(released); !at.Before(meta.tail) {
 		q.bare = false
 		meta.state, meta.valid = state{released: at, tail: at}, true
 	}

@@ -9,7 +9,7 @@ import (
 // them before Next reaches them. Otherwise they would count twice once the caller has put good copies, and
 // a size limit could drop other messages in their place.
 type loss struct {
-	at       position
+	at       Position
 	end      int64 // offset after the last message
 	messages int64
 }
@@ -19,15 +19,15 @@ type loss struct {
 func (q *Queue) noteLoss(s *segment, start, end int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	at := position{s.number, start}
-	if at.before(q.head) {
+	at := Position{s.number, start}
+	if at.Before(q.head) {
 		return
 	}
 	s.damaged = true
-	i := sort.Search(len(q.losses), func(i int) bool { return at.before(q.losses[i].at) })
+	i := sort.Search(len(q.losses), func(i int) bool { return at.Before(q.losses[i].at) })
 	if i > 0 {
-		if previous := &q.losses[i-1]; previous.at.segment == at.segment && previous.end >= at.offset {
-			if previous.end == at.offset {
+		if previous := &q.losses[i-1]; previous.at.Segment == at.Segment && previous.end >= at.Offset {
+			if previous.end == at.Offset {
 				previous.end = end
 				previous.messages++
 			}
@@ -39,12 +39,12 @@ func (q *Queue) noteLoss(s *segment, start, end int64) {
 
 // lostLocked returns the number of unread messages that are known to be corrupt, and their size in bytes.
 func (q *Queue) lostLocked() (messages, bytes int64) {
-	for len(q.losses) > 0 && q.losses[0].at.before(q.head) {
+	for len(q.losses) > 0 && q.losses[0].at.Before(q.head) {
 		q.losses = q.losses[1:]
 	}
 	for _, l := range q.losses {
 		messages += l.messages
-		bytes += l.end - l.at.offset
+		bytes += l.end - l.at.Offset
 	}
 	return messages, bytes
 }

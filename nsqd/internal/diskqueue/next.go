@@ -72,7 +72,7 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 			q.mu.Unlock()
 			// The queue is empty. If q.in is an earlier segment than the last one, it is closed. That segment may be
 			// removed before the next read, and an open descriptor would keep its disk space.
-			if q.in != nil && q.inNumber != tail.segment {
+			if q.in != nil && q.inNumber != tail.Segment {
 				q.closeReader()
 			}
 			return nil, damage, nil
@@ -84,18 +84,18 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 		if messages != nil {
 			damage = q.appendMissedLocked(damage)
 			q.mu.Unlock()
-			if q.inNumber != head.segment { // q.in, if open, is an earlier segment, and would keep its disk space
+			if q.inNumber != head.Segment { // q.in, if open, is an earlier segment, and would keep its disk space
 				q.closeReader()
 			}
 			return messages, damage, nil
 		}
 
 		// The size covers only completed puts, so the window never returns the bytes of a Put that may still fail.
-		s := q.segments[q.indexLocked(head.segment)]
+		s := q.segments[q.indexLocked(head.Segment)]
 		end := s.size
 		if s.run != nil {
 			v := s.run.View()
-			if head.offset >= v.Stored {
+			if head.Offset >= v.Stored {
 				messages = q.takeLoggedLocked(s, v, maxMessages, maxBytes)
 				damage = q.appendMissedLocked(damage)
 				q.mu.Unlock()
@@ -115,7 +115,7 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 		// locate loads the frame at the head into the window. If no valid frame starts there, invalid has the reason.
 		// skipUnreadable handles a truncated or missing file and a bad sector, and skipInvalid handles an invalid
 		// frame. After an error that proves no loss, they leave the head at the unread data and return that error.
-		invalid, err := q.locate(s, head.offset, admit)
+		invalid, err := q.locate(s, head.Offset, admit)
 		if err != nil || invalid != "" {
 			var found error
 			if err != nil {
@@ -134,23 +134,23 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 
 		// The frame is valid and in the window, but its content may differ from the checksum file. repair returns
 		// true if there is no mismatch, or if it has corrected the header.
-		length, _ := q.window.begins(head.offset) // locate has checked the header
-		mismatch, err := q.window.verify(head.offset, length)
+		length, _ := q.window.begins(head.Offset) // locate has checked the header
+		mismatch, err := q.window.verify(head.Offset, length)
 		if err != nil {
 			return nil, damage, err
 		}
-		if !mismatch.repair(q.window.bytes(head.offset+prefix, length)) {
+		if !mismatch.repair(q.window.bytes(head.Offset+prefix, length)) {
 			to, lost := q.window.endOfLoss(mismatch)
-			damage = append(damage, q.skip(s, head.offset, to, lost, mismatch.reason))
+			damage = append(damage, q.skip(s, head.Offset, to, lost, mismatch.reason))
 			continue
 		}
 		if mismatch != nil { // only the copy in memory is corrected, so the file is still damaged
-			damage = append(damage, q.noteGap(s, span{head.offset, head.offset + prefix + headerSize}, 0, mismatch.reason))
+			damage = append(damage, q.noteGap(s, span{head.Offset, head.Offset + prefix + headerSize}, 0, mismatch.reason))
 		}
 
 		// gather adds the following intact messages in the window, and stores all lengths in q.lengths.
-		to := q.gather(head.offset, maxMessages, maxBytes)
-		messages = appendMessages(nil, q.window.handOver(head.offset, to-head.offset), q.lengths)
+		to := q.gather(head.Offset, maxMessages, maxBytes)
+		messages = appendMessages(nil, q.window.handOver(head.Offset, to-head.Offset), q.lengths)
 
 		q.mu.Lock()
 		q.consumeLocked(s, head, to)
@@ -163,10 +163,10 @@ func (q *Queue) take(maxMessages, maxBytes int, admit func(int64) bool) (message
 // skipUnreadable handles cause, the error of locate at the head. Only a truncated file or a persistent bad sector
 // proves that data is lost. skipUnreadable returns any other error as err, and then changes no position. damage
 // is the loss to report, or nil. q.reading is held.
-func (q *Queue) skipUnreadable(s *segment, head position, cause error) (damage, err error) {
+func (q *Queue) skipUnreadable(s *segment, head Position, cause error) (damage, err error) {
 	short, ok := errors.AsType[*shortError](cause)
 	if ok && s.run != nil { // the file is missing, but the log may have later messages of s
-		return q.skip(s, head.offset, q.window.end, 0, "the file was truncated or deleted"), q.recount(s)
+		return q.skip(s, head.Offset, q.window.end, 0, "the file was truncated or deleted"), q.recount(s)
 	}
 	if ok {
 		damage = q.shrink(s, short.end)
@@ -177,13 +177,13 @@ func (q *Queue) skipUnreadable(s *segment, head position, cause error) (damage, 
 	if err != nil {
 		return nil, err
 	}
-	return q.skip(s, head.offset, q.window.end, 0, reason), nil
+	return q.skip(s, head.Offset, q.window.end, 0, reason), nil
 }
 
 // skipInvalid moves the head from an invalid frame to the next valid one, or to the end of s. reason describes the
 // invalid frame. The results are those of skipUnreadable. q.reading is held.
-func (q *Queue) skipInvalid(s *segment, head position, reason string) (damage, err error) {
-	to, err := q.window.resume(head.offset)
+func (q *Queue) skipInvalid(s *segment, head Position, reason string) (damage, err error) {
+	to, err := q.window.resume(head.Offset)
 	if short, ok := errors.AsType[*shortError](err); ok {
 		// The file is also truncated. The head stays, so that take searches the bytes that remain.
 		return q.shrink(s, short.end), nil
@@ -195,7 +195,7 @@ func (q *Queue) skipInvalid(s *segment, head position, reason string) (damage, e
 		to = q.window.end // the search cannot pass a bad sector
 	}
 
-	damage = q.skip(s, head.offset, to, 0, reason)
+	damage = q.skip(s, head.Offset, to, 0, reason)
 	return damage, q.recount(s)
 }
 
@@ -211,8 +211,8 @@ func appendMessages(messages [][]byte, frames []byte, lengths []int32) [][]byte 
 }
 
 // consumeLocked moves the head to the offset to in s, past the messages in q.lengths. q.reading is held.
-func (q *Queue) consumeLocked(s *segment, head position, to int64) {
-	q.head.offset = to
+func (q *Queue) consumeLocked(s *segment, head Position, to int64) {
+	q.head.Offset = to
 	q.uncountLocked(s, int64(len(q.lengths)))
 	q.holdLocked(head, to, q.lengths)
 	q.advanceLocked()
@@ -353,7 +353,7 @@ func (q *Queue) closeReader() {
 
 // strike counts consecutive errors of a bad sector at one position. It returns err until there have been
 // maxStrikes of them, and then the reason for skipping the rest of the segment.
-func (q *Queue) strike(at position, err error) (string, error) {
+func (q *Queue) strike(at Position, err error) (string, error) {
 	if !q.badSector(err) {
 		return "", err
 	}
@@ -364,7 +364,7 @@ func (q *Queue) strike(at position, err error) (string, error) {
 	if q.strikes < maxStrikes {
 		return "", err
 	}
-	q.struck, q.strikes = position{}, 0
+	q.struck, q.strikes = Position{}, 0
 	return err.Error(), nil
 }
 
@@ -374,7 +374,7 @@ func (q *Queue) shrink(s *segment, end int64) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d := &Damage{File: q.file(s.number), From: end, To: s.size, Reason: "the file was truncated or deleted"}
-	s.size = max(end, q.head.offset) // the head must stay within its segment
+	s.size = max(end, q.head.Offset) // the head must stay within its segment
 	q.skipped = true
 	q.sealLocked(s) // the file no longer ends at the writer's offset
 	return d
@@ -388,7 +388,7 @@ func (q *Queue) skip(s *segment, from, to, messages int64, reason string) error 
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.uncountLocked(s, messages)
-	q.head.offset = to
+	q.head.Offset = to
 	q.skipped = true
 	q.changedLocked()
 	return d
@@ -407,11 +407,11 @@ func (q *Queue) recount(s *segment) error {
 		from, to int64
 	}
 	var parts []part // the unread parts of the segments without a count
-	for _, s := range q.segments[q.indexLocked(q.head.segment):] {
+	for _, s := range q.segments[q.indexLocked(q.head.Segment):] {
 		if s.left == unknown {
 			p := part{s: s, to: s.size}
-			if s.number == q.head.segment {
-				p.from = q.head.offset
+			if s.number == q.head.Segment {
+				p.from = q.head.Offset
 			}
 			parts = append(parts, p)
 			s.left = 0 // concurrent puts add to this
@@ -437,7 +437,7 @@ func (q *Queue) recount(s *segment) error {
 	q.mu.Lock()
 	expected := q.depth
 	q.depth = 0
-	for _, s := range q.segments[q.indexLocked(q.head.segment):] {
+	for _, s := range q.segments[q.indexLocked(q.head.Segment):] {
 		q.depth += s.left
 	}
 	q.countSkipped(expected - q.depth)
@@ -486,7 +486,7 @@ func (q *Queue) Release(n int64) {
 			continue
 		}
 		for _, length := range first.lengths[:n] {
-			first.at.offset += prefix + int64(length)
+			first.at.Offset += prefix + int64(length)
 		}
 		first.lengths = first.lengths[n:]
 		first.number += n

@@ -54,13 +54,7 @@ func (q *Queue) SyncFailed() bool {
 func (q *Queue) Tail() Position {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	tail := q.tailLocked()
-	return Position{tail.segment, tail.offset}
-}
-
-// Before reports whether p precedes other.
-func (p Position) Before(other Position) bool {
-	return position{p.Segment, p.Offset}.before(position{other.Segment, other.Offset})
+	return q.tailLocked()
 }
 
 // HeldPositions returns the positions of the first n held messages, which must exist. It does no I/O.
@@ -71,8 +65,8 @@ func (q *Queue) HeldPositions(n int) []Position {
 	for i := 0; len(positions) < n; i++ {
 		at, lengths := q.held[i].at, q.held[i].lengths
 		for _, length := range lengths[:min(len(lengths), n-len(positions))] {
-			positions = append(positions, Position{at.segment, at.offset})
-			at.offset += prefix + int64(length)
+			positions = append(positions, at)
+			at.Offset += prefix + int64(length)
 		}
 	}
 	return positions

@@ -6,14 +6,11 @@ import (
 	"io/fs"
 )
 
-// A Position is the location of a message in a queue. The zero value precedes all messages.
-type Position struct{ Segment, Offset int64 }
-
 // IsUnread reports whether Next has yet to return the message that Peek found at p.
 func (q *Queue) IsUnread(p Position) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !position{p.Segment, p.Offset}.before(q.head)
+	return !p.Before(q.head)
 }
 
 // Peek calls visit with each message at or after from that Next has not returned, in order, until
@@ -26,8 +23,7 @@ func (q *Queue) Peek(from Position, visit func(at Position, message []byte) bool
 	q.mu.Lock()
 	tail := q.tailLocked()
 	q.mu.Unlock()
-	at := position{from.Segment, from.Offset}
-	for {
+	for at := from; ; {
 		start, end, ok := q.unreadPart(at, tail)
 		if !ok {
 			return damaged, nil
@@ -40,41 +36,41 @@ func (q *Queue) Peek(from Position, visit func(at Position, message []byte) bool
 		if stopped {
 			return damaged, nil
 		}
-		at = position{segment: start.segment + 1}
+		at = Position{Segment: start.Segment + 1}
 	}
 }
 
 // unreadPart returns the unread part of the first segment between from and tail. ok is false if
 // there is none.
-func (q *Queue) unreadPart(from, tail position) (start position, end int64, ok bool) {
+func (q *Queue) unreadPart(from, tail Position) (start Position, end int64, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if from.before(q.head) {
+	if from.Before(q.head) {
 		from = q.head
 	}
-	i := q.indexLocked(from.segment)
-	if i == len(q.segments) || !from.before(tail) || q.segments[i].number > tail.segment {
-		return position{}, 0, false
+	i := q.indexLocked(from.Segment)
+	if i == len(q.segments) || !from.Before(tail) || q.segments[i].number > tail.Segment {
+		return Position{}, 0, false
 	}
 	s := q.segments[i]
-	if s.number > from.segment {
-		from = position{segment: s.number}
+	if s.number > from.Segment {
+		from = Position{Segment: s.number}
 	}
-	if s.number == tail.segment {
-		return from, min(s.size, tail.offset), true
+	if s.number == tail.Segment {
+		return from, min(s.size, tail.Offset), true
 	}
 	return from, s.size, true
 }
 
 // peekSegment is Peek for one segment, from start to the offset end.
-func (q *Queue) peekSegment(start position, end int64, visit func(Position, []byte) bool) (stopped, damaged bool, err error) {
-	if start.offset >= end {
+func (q *Queue) peekSegment(start Position, end int64, visit func(Position, []byte) bool) (stopped, damaged bool, err error) {
+	if start.Offset >= end {
 		return false, false, nil
 	}
 
-	f, _, err := q.openNumber(start.segment)
+	f, _, err := q.openNumber(start.Segment)
 	if errors.Is(err, fs.ErrNotExist) { // not damage if the segment was consumed in the meantime
-		return false, q.IsUnread(Position{start.segment, end - 1}), nil
+		return false, q.IsUnread(Position{start.Segment, end - 1}), nil
 	}
 	if err != nil {
 		return false, false, err
@@ -82,13 +78,13 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 	defer f.Close()
 
 	w := window{format: q.format, file: f, end: end, ahead: 4 << 10} // many callers want only the first message
-	for offset := start.offset; offset < w.end; {
+	for offset := start.Offset; offset < w.end; {
 		message, next, ok, err := w.message(offset)
 		if err != nil {
 			return false, damaged, err
 		}
 		damaged = damaged || !ok
-		if ok && !visit(Position{start.segment, offset}, message) {
+		if ok && !visit(Position{start.Segment, offset}, message) {
 			return true, damaged, nil
 		}
 		offset = next

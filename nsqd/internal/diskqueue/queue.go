@@ -174,9 +174,14 @@ type segment struct {
 	run *msglog.Run // read-only; nil unless the log has had a part of the segment in this process
 }
 
-// A position is a location in the queue. A position at the end of a segment, or in a missing
-// segment, denotes the start of the next segment.
-type position struct{ segment, offset int64 }
+// A Position is a location in a queue. The zero value precedes all messages. A position at the end of a segment, or in
+// a missing segment, denotes the start of the next segment.
+type Position struct{ Segment, Offset int64 }
+
+// Before reports whether p precedes other.
+func (p Position) Before(other Position) bool {
+	return p.Segment < other.Segment || (p.Segment == other.Segment && p.Offset < other.Offset)
+}
 
 // A Queue is a FIFO of byte slices on disk, in the file format of
 // nsqio/go-diskqueue 1.1.
@@ -203,14 +208,14 @@ type Queue struct {
 	window   window
 	lengths  []int32  // buffer reused by each Next
 	strikes  int      // consecutive read errors at struck
-	struck   position // position of the last read error
+	struck   Position // position of the last read error
 
 	// mu guards the following fields. It is acquired after the locks above, and never held during
 	// I/O.
 	mu       sync.Mutex
 	segments []*segment // in order; those before the released position await removal
 	next     int64      // number of the next segment to create
-	head     position   // read position of Next
+	head     Position   // read position of Next
 	held     []held     // in order
 	holding  int64      // messages in held
 	depth    int64
@@ -429,7 +434,7 @@ func (q *Queue) clearAndUnlock() ([]*segment, state) {
 	q.sealed = false
 	q.skipped = false
 	q.missed = nil
-	q.head = position{segment: q.next}
+	q.head = Position{Segment: q.next}
 	q.forgetRecentLocked()
 	if q.Logged() {
 		q.releaseLoggedLocked(q.head)
@@ -510,16 +515,16 @@ func (q *Queue) indexLocked(number int64) int {
 func (q *Queue) advanceLocked() {
 	for {
 		// i is the index of the head's segment, or else of the next segment that exists.
-		i := q.indexLocked(q.head.segment)
+		i := q.indexLocked(q.head.Segment)
 		if i == len(q.segments) { // the head is never past the last segment, so the queue has no segments
 			return
 		}
 		s := q.segments[i]
-		if s.number > q.head.segment { // the head's segment does not exist
-			q.head = position{segment: s.number}
+		if s.number > q.head.Segment { // the head's segment does not exist
+			q.head = Position{Segment: s.number}
 			q.moved = true
 		}
-		if q.head.offset < s.size {
+		if q.head.Offset < s.size {
 			return
 		}
 
@@ -534,7 +539,7 @@ func (q *Queue) advanceLocked() {
 			}
 			return
 		}
-		q.head = position{segment: q.segments[i+1].number}
+		q.head = Position{Segment: q.segments[i+1].number}
 		q.moved = true
 	}
 }
@@ -590,11 +595,11 @@ func (q *Queue) sealLocked(s *segment) {
 }
 
 // tailLocked returns the current write position.
-func (q *Queue) tailLocked() position {
+func (q *Queue) tailLocked() Position {
 	if n := len(q.segments); n > 0 {
-		return position{q.segments[n-1].number, q.segments[n-1].size}
+		return Position{q.segments[n-1].number, q.segments[n-1].size}
 	}
-	return position{segment: q.next}
+	return Position{Segment: q.next}
 }
 
 // drainedLocked reports whether the queue has segments, and all their messages are read and
@@ -605,7 +610,7 @@ func (q *Queue) drainedLocked() bool {
 }
 
 // releasedLocked returns the position at which the next Open would start reading.
-func (q *Queue) releasedLocked() position {
+func (q *Queue) releasedLocked() Position {
 	if len(q.held) > 0 {
 		return q.held[0].at
 	}
@@ -614,7 +619,7 @@ func (q *Queue) releasedLocked() position {
 
 // hasConsumedSegmentLocked reports whether a whole segment precedes the released position, and so awaits its removal.
 func (q *Queue) hasConsumedSegmentLocked() bool {
-	return q.indexLocked(q.releasedLocked().segment) > 0
+	return q.indexLocked(q.releasedLocked().Segment) > 0
 }
 
 // report logs corruption or a background failure and passes it to Options.Failed.

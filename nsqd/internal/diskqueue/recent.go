@@ -22,7 +22,7 @@ type recent struct {
 
 // A recentPut is the unread part of a Put to one segment.
 type recentPut struct {
-	at     position
+	at     Position
 	frames []byte
 	split  bool // frames is the rest of a larger allocation
 }
@@ -41,7 +41,7 @@ func (q *Queue) rememberLocked(frames []byte, pieces []piece) {
 		r.following = false
 		return
 	}
-	r.puts = append(r.puts, recentPut{position{pieces[0].segment.number, pieces[0].start}, slices.Clone(frames), false})
+	r.puts = append(r.puts, recentPut{Position{pieces[0].segment.number, pieces[0].start}, slices.Clone(frames), false})
 }
 
 // forgetRecentLocked drops the copies.
@@ -75,7 +75,7 @@ func (q *Queue) takeRecentLocked(maxMessages, maxBytes int) (messages [][]byte) 
 			maxBytes -= n
 		}
 
-		at.offset += int64(end)
+		at.Offset += int64(end)
 		taken := p.frames[:end]
 		partial := end < len(p.frames)
 		if partial || p.split {
@@ -99,6 +99,6 @@ func (q *Queue) takeRecentLocked(maxMessages, maxBytes int) (messages [][]byte) 
 		q.forgetRecentLocked()
 		return nil
 	}
-	q.consumeLocked(q.segments[q.indexLocked(at.segment)], q.head, at.offset)
+	q.consumeLocked(q.segments[q.indexLocked(at.Segment)], q.head, at.Offset)
 	return messages
 }

@@ -33,8 +33,8 @@ const maxProbe = 1 << 10
 // A state is the content of the meta file.
 type state struct {
 	depth    int64 // messages between the two positions
-	released position
-	tail     position
+	released Position
+	tail     Position
 }
 
 // stateLocked returns the content of the meta file.
@@ -52,27 +52,27 @@ func (q *Queue) wholeStateLocked() state {
 
 // String returns the state in the format of the meta file.
 func (s state) String() string {
-	return fmt.Sprintf("%d\n%d,%d\n%d,%d\n", s.depth, s.released.segment, s.released.offset, s.tail.segment, s.tail.offset)
+	return fmt.Sprintf("%d\n%d,%d\n%d,%d\n", s.depth, s.released.Segment, s.released.Offset, s.tail.Segment, s.tail.Offset)
 }
 
 // truncated reports whether seg is shorter than the positions require. seg must be one of the segments from the
 // released position to the tail.
 func (s state) truncated(seg *segment) bool {
-	if seg.number == s.released.segment && seg.size < s.released.offset {
+	if seg.number == s.released.Segment && seg.size < s.released.Offset {
 		return true
 	}
-	if seg.number == s.tail.segment {
-		return seg.size < s.tail.offset
+	if seg.number == s.tail.Segment {
+		return seg.size < s.tail.Offset
 	}
 	return seg.size == 0 // a segment before the tail was created for at least one message
 }
 
 // firstUnused returns the lowest segment number to which the positions prove no write.
 func (s state) firstUnused() int64 {
-	if s.tail.offset > 0 {
-		return s.tail.segment + 1
+	if s.tail.Offset > 0 {
+		return s.tail.Segment + 1
 	}
-	return s.tail.segment
+	return s.tail.Segment
 }
 
 // parseState parses a meta file. In a valid state, the released position is never after the tail.
@@ -89,7 +89,7 @@ func parseState(text []byte) (s state, err error) {
 	if s.depth, err = strconv.ParseInt(string(lines[0]), 10, 64); err != nil {
 		return state{}, err
 	}
-	for i, into := range []*int64{&s.released.segment, &s.released.offset, &s.tail.segment, &s.tail.offset} {
+	for i, into := range []*int64{&s.released.Segment, &s.released.Offset, &s.tail.Segment, &s.tail.Offset} {
 		if *into, err = strconv.ParseInt(fields[i], 10, 64); err != nil {
 			return state{}, err
 		}
@@ -98,15 +98,11 @@ func parseState(text []byte) (s state, err error) {
 		}
 	}
 
-	if s.tail.before(s.released) {
+	if s.tail.Before(s.released) {
 		return state{}, fmt.Errorf("the read position %d,%d is beyond the write position %d,%d",
-			s.released.segment, s.released.offset, s.tail.segment, s.tail.offset)
+			s.released.Segment, s.released.Offset, s.tail.Segment, s.tail.Offset)
 	}
 	return s, nil
-}
-
-func (p position) before(o position) bool {
-	return p.segment < o.segment || (p.segment == o.segment && p.offset < o.offset)
 }
 
 // writeMeta atomically replaces the meta file. The caller runs a round, so calls do not overlap.
@@ -116,7 +112,7 @@ func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 	q.bare = q.Logged() && s.bare() // before the write, so that a spill during it counts
 	q.mu.Unlock()
 
-	err := q.saveGaps(s.released.segment) // with the new positions, Open could no longer determine them
+	err := q.saveGaps(s.released.Segment) // with the new positions, Open could no longer determine them
 	switch {
 	case err != nil:
 	case wasBare && s.bare(): // only the number of the next segment has changed, which the stream has
@@ -140,7 +136,7 @@ func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 
 	// Positions or gaps that have changed during the write need another one.
 	q.moved = q.stateLocked() != s || q.holdsRunLocked() ||
-		slices.ContainsFunc(q.segments[q.indexLocked(s.released.segment):], func(s *segment) bool { return s.gaps.changed })
+		slices.ContainsFunc(q.segments[q.indexLocked(s.released.Segment):], func(s *segment) bool { return s.gaps.changed })
 	return nil
 }
 
@@ -247,13 +243,13 @@ func (q *Queue) recover() error {
 
 	// q.segments is empty, so the queue starts empty. If data is missing, all messages that meta counts are lost.
 	q.next = meta.firstUnused()
-	q.head = position{segment: q.next}
+	q.head = Position{Segment: q.next}
 	// The meta file must be rewritten if it is corrupt or differs from the empty queue. A missing or empty file leaves
 	// q.hasMeta false, and has no positions to correct.
 	q.moved = q.hasMeta && (!meta.valid || meta.state != q.stateLocked())
 	q.reportMissing(missing, meta.depth)
 	if complete { // the positions are confirmed, so any files that q.find has omitted are consumed
-		q.removeStale(meta.released.segment)
+		q.removeStale(meta.released.Segment)
 	}
 	return nil
 }
@@ -266,7 +262,7 @@ func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damag
 
 	// The last segments may be missing. A new one must still not be numbered below the recorded positions, or the next
 	// Open could mistake it for a consumed one.
-	q.next = max(meta.tail.segment, last.number+1)
+	q.next = max(meta.tail.Segment, last.number+1)
 
 	// The next Put starts a new segment, because an fsync of the earlier process may have failed. On ext4, later
 	// writes to the same block would then be lost although their own fsync succeeds. A new segment also keeps
@@ -275,12 +271,12 @@ func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damag
 
 	q.head = meta.released // zero without valid positions
 	switch {
-	case first.number != q.head.segment:
+	case first.number != q.head.Segment:
 		// The segment of the head does not exist, so reading starts with the first one that does.
-		q.head = position{segment: first.number}
-	case q.head.offset > first.size:
+		q.head = Position{Segment: first.number}
+	case q.head.Offset > first.size:
 		// The file was truncated below the read position, so nothing in it is left to read.
-		q.head.offset = first.size
+		q.head.Offset = first.size
 	}
 
 	// The recorded depth counts the messages between the recorded positions. It is trusted only if all their data is
@@ -297,9 +293,9 @@ func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damag
 	// removeStale deletes the segments before the released position. Only the meta file states that they are
 	// consumed, so the other files must confirm its positions. They do so if at least one segment between the
 	// positions exists.
-	hasRecordedSegment := meta.valid && first.number <= meta.tail.segment
+	hasRecordedSegment := meta.valid && first.number <= meta.tail.Segment
 	if hasRecordedSegment {
-		q.removeStale(meta.released.segment)
+		q.removeStale(meta.released.Segment)
 	}
 	return nil
 }
@@ -327,17 +323,17 @@ func (q *Queue) countMessages(meta storedMeta, trusted, countLost bool) (lost in
 		// With trusted, the unread messages before scanFrom are not scanned. The meta file has only their total, so
 		// the count of a segment that starts before scanFrom stays unknown. Without trusted, scanFrom is the head, and
 		// the messages before it are consumed.
-		hasUnscanned := trusted && position{segment: s.number}.before(scanFrom)
+		hasUnscanned := trusted && Position{Segment: s.number}.Before(scanFrom)
 		if hasUnscanned {
 			s.left = unknown
 		}
-		if s.number < scanFrom.segment {
+		if s.number < scanFrom.Segment {
 			continue
 		}
 
 		offset := int64(0)
-		if s.number == scanFrom.segment {
-			offset = scanFrom.offset
+		if s.number == scanFrom.Segment {
+			offset = scanFrom.Offset
 		}
 		n, err := q.survey(s, offset, newer) // n is the number of messages from offset on
 		if err != nil {
@@ -361,12 +357,12 @@ func (q *Queue) countMessages(meta storedMeta, trusted, countLost bool) (lost in
 
 // countRecorded returns how many of the n unread messages of s precede the recorded tail. The recorded depth
 // includes only those.
-func (q *Queue) countRecorded(s *segment, n int64, tail position) (int64, error) {
+func (q *Queue) countRecorded(s *segment, n int64, tail Position) (int64, error) {
 	switch {
-	case s.number > tail.segment:
+	case s.number > tail.Segment:
 		return 0, nil
-	case s.number == tail.segment && s.size > tail.offset:
-		return q.count(s, q.offsetIn(s), tail.offset)
+	case s.number == tail.Segment && s.size > tail.Offset:
+		return q.count(s, q.offsetIn(s), tail.Offset)
 	}
 	return n, nil
 }
@@ -376,13 +372,13 @@ func (q *Queue) countRecorded(s *segment, n int64, tail position) (int64, error)
 func (q *Queue) forgotten(meta state) bool {
 	size, err := q.dir.Size(q.meta())
 	emptied := (err == nil && size == 0) || errors.Is(err, fs.ErrNotExist)
-	return emptied && (len(q.segments) == 0 || q.segments[0].number > meta.released.segment)
+	return emptied && (len(q.segments) == 0 || q.segments[0].number > meta.released.Segment)
 }
 
 // offsetIn returns the offset of the first unread byte in s.
 func (q *Queue) offsetIn(s *segment) int64 {
-	if s.number == q.head.segment {
-		return q.head.offset
+	if s.number == q.head.Segment {
+		return q.head.Offset
 	}
 	return 0
 }
@@ -397,15 +393,15 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		return nil // there was nothing to read
 	}
 
-	from, to := meta.released.segment, meta.tail.segment
+	from, to := meta.released.Segment, meta.tail.Segment
 	// least returns the minimum size of segment n, which is the offset of the position that meta has in n, or else 0.
 	// If both positions are in n, the tail applies, because it is the later one.
 	least := func(n int64) int64 {
 		switch n {
 		case to:
-			return meta.tail.offset
+			return meta.tail.Offset
 		case from:
-			return meta.released.offset
+			return meta.released.Offset
 		}
 		return 0
 	}
@@ -414,7 +410,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 	gone := func(first, last int64) {
 		d := &Damage{File: q.file(first), To: least(first), Reason: "the file is missing"}
 		if first == from { // the bytes before the released position were consumed, and are no loss
-			d.From = meta.released.offset
+			d.From = meta.released.Offset
 		}
 		if last > first {
 			d.Reason = fmt.Sprintf("the file is missing, as are all files up to %s", q.file(last))
@@ -444,7 +440,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 
 	// The loop has found the missing files that precede an existing one. The files from next to the last segment with a
 	// recorded message are missing too.
-	if meta.tail.offset == 0 {
+	if meta.tail.Offset == 0 {
 		to-- // the tail's segment has no recorded message, and may not have been created yet
 	}
 	if next <= to {
@@ -495,7 +491,7 @@ func (q *Queue) settleAfterOpen() {
 //
 // find looks the segments up by name where it can, because listing the directory is slow; see maxProbe.
 func (q *Queue) find(meta storedMeta) (complete bool, err error) {
-	if meta.valid && meta.tail.segment-meta.released.segment <= maxProbe {
+	if meta.valid && meta.tail.Segment-meta.released.Segment <= maxProbe {
 		if complete, err = q.probeRecorded(meta.state); err != nil {
 			return false, err
 		}
@@ -504,7 +500,7 @@ func (q *Queue) find(meta storedMeta) (complete bool, err error) {
 	switch {
 	case complete:
 		// A crash can leave segments that are newer than the meta file.
-		return true, q.probeFrom(meta.tail.segment+1, q.o.Listed)
+		return true, q.probeFrom(meta.tail.Segment+1, q.o.Listed)
 	case q.begun:
 		// A meta file exists, but is unusable, disagrees with the files or refers to too many of them. Only a
 		// listing finds all segments, whatever their numbers are.
@@ -519,13 +515,13 @@ func (q *Queue) find(meta storedMeta) (complete bool, err error) {
 // probeRecorded adds the segments from the released position to the tail, and reports whether all are present and
 // long enough. It stops at the first one that is not.
 func (q *Queue) probeRecorded(meta state) (complete bool, err error) {
-	for n := meta.released.segment; n <= meta.tail.segment; n++ {
+	for n := meta.released.Segment; n <= meta.tail.Segment; n++ {
 		s, err := q.addSegment(n)
 		switch {
 		case err != nil:
 			return false, err
 		case s == nil:
-			notCreatedYet := n == meta.tail.segment && meta.tail.offset == 0
+			notCreatedYet := n == meta.tail.Segment && meta.tail.Offset == 0
 			return notCreatedYet, nil
 		case meta.truncated(s):
 			return false, nil
@@ -568,7 +564,7 @@ func (q *Queue) findListed(meta storedMeta) (complete bool, err error) {
 		return false, err
 	}
 
-	from, to := meta.released.segment, meta.tail.segment
+	from, to := meta.released.Segment, meta.tail.Segment
 	var intact int64 // of the segments that meta refers to
 	for _, n := range numbers {
 		if n < from { // it is consumed; see removeStale

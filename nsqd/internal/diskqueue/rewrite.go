@@ -6,8 +6,8 @@ import "fmt"
 // durable ones. The zero value is empty.
 type rewrites struct {
 	active int         // calls of BeginRewrite that have not ended
-	end    position    // the tail after the last one
-	synced position    // the tail at the start of the last finished round
+	end    Position    // the tail after the last one
+	synced Position    // the tail at the start of the last finished round
 	failed *failedSync // nil unless a failed fsync may have covered one
 }
 
@@ -32,7 +32,7 @@ func (q *Queue) checkRewrites(s state, errSync error) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := &q.rewrites
-	coversRewrite := r.active > 0 || r.synced.before(r.end)
+	coversRewrite := r.active > 0 || r.synced.Before(r.end)
 	if errSync != nil && coversRewrite {
 		r.failed = &failedSync{err: errSync, end: q.tailLocked()}
 	}
@@ -40,7 +40,7 @@ func (q *Queue) checkRewrites(s state, errSync error) error {
 
 	// The earlier records are needed until the doubtful new ones are released too.
 	repeated := q.Logged() && errSync == nil // a commit includes the appends of the failed ones
-	if r.failed == nil || repeated || !s.released.before(r.failed.end) {
+	if r.failed == nil || repeated || !s.released.Before(r.failed.end) {
 		r.failed = nil
 		return nil
 	}

@@ -9,17 +9,17 @@ import (
 // An unrecorded describes the messages that are newer than the meta file. Only they can be incomplete after a
 // crash, and the recorded depth does not reveal their loss.
 type unrecorded struct {
-	from     position
+	from     Position
 	unsynced bool // a crash may have left incomplete writes there
 }
 
 // offsetIn returns the offset of the first unrecorded byte in s, or the size of s.
 func (u unrecorded) offsetIn(s *segment) int64 {
 	switch {
-	case s.number < u.from.segment:
+	case s.number < u.from.Segment:
 		return s.size
-	case s.number == u.from.segment:
-		return min(u.from.offset, s.size)
+	case s.number == u.from.Segment:
+		return min(u.from.Offset, s.size)
 	}
 	return 0
 }
@@ -108,7 +108,7 @@ func (q *Queue) syncInherited(s *segment) error {
 	}
 	if err := errors.Join(f.Sync(), q.dir.Sync()); err != nil {
 		q.report(fmt.Errorf("sync disk queue %s: %w", q.name, err))
-		q.unsafe = &failedSync{err: err, end: position{s.number, s.size}}
+		q.unsafe = &failedSync{err: err, end: Position{s.number, s.size}}
 	}
 	return nil
 }

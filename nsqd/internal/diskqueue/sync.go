@@ -275,7 +275,7 @@ func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 	}
 
 	q.mu.Lock()
-	removes := q.indexLocked(s.released.segment) > 0
+	removes := q.indexLocked(s.released.Segment) > 0
 	q.mu.Unlock()
 	if removes {
 		err = q.removeBefore(s, err, func() error { return q.removeReleased(s.released) })
@@ -326,7 +326,7 @@ func (q *Queue) GiveBack() bool {
 // removeDrained removes all segments if the queue has no unread or held messages. It returns false
 // if it has such messages or has no segments. It is called in a round. settled is the position of that
 // round; Options.MayLetGo does not cover later releases.
-func (q *Queue) removeDrained(settled position, full bool) (bool, error) {
+func (q *Queue) removeDrained(settled Position, full bool) (bool, error) {
 	q.writing.Lock()
 	defer q.writing.Unlock()
 	q.reading.Lock()
@@ -372,13 +372,13 @@ func (q *Queue) sealFile(f file) {
 }
 
 // removeReleased removes the segments before the position from.
-func (q *Queue) removeReleased(from position) error {
+func (q *Queue) removeReleased(from Position) error {
 	q.mu.Lock()
-	gone := q.withBypassedLocked(q.segments[:q.indexLocked(from.segment)], from.segment)
+	gone := q.withBypassedLocked(q.segments[:q.indexLocked(from.Segment)], from.Segment)
 	q.mu.Unlock()
 	err := q.removeSegments(gone)
 	q.mu.Lock()
-	q.segments = slices.Delete(q.segments, 0, q.indexLocked(from.segment))
+	q.segments = slices.Delete(q.segments, 0, q.indexLocked(from.Segment))
 	q.mu.Unlock()
 	return err
 }

@@ -32,7 +32,7 @@ func (q *Queue) trimLocked(least int64) bool {
 // bytes, are released.
 func (q *Queue) mostlyReleasedLocked(least int64) bool {
 	released, tail := q.releasedLocked(), q.tailLocked()
-	return released.segment == tail.segment && released.offset >= max(least, tail.offset/2)
+	return released.Segment == tail.Segment && released.Offset >= max(least, tail.Offset/2)
 }
 
 // sealReleased seals the last segment if it is mostly released. It precedes the periodic sync, which
@@ -63,7 +63,7 @@ func (q *Queue) trimAfterOpen() {
 
 // removeTrimmed removes the last segment after a Trim if the queue is drained. It is called in the round
 // that has written the position released.
-func (q *Queue) removeTrimmed(released position) error {
+func (q *Queue) removeTrimmed(released Position) error {
 	q.mu.Lock()
 	q.trimming = q.trimming && q.sealed // until a new segment is started
 	wanted := q.trimming

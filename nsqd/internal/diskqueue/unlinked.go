@@ -75,7 +75,7 @@ func (q *Queue) copyBack(name string, open file) error {
 func (q *Queue) mayRestore(s *segment) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !s.sought && !q.closed && slices.Contains(q.segments[q.indexLocked(q.releasedLocked().segment):], s)
+	return !s.sought && !q.closed && slices.Contains(q.segments[q.indexLocked(q.releasedLocked().Segment):], s)
 }
 
 // awaitRestore runs a round for the missing file of s. The caller holds no lock.

@@ -47,14 +47,14 @@ func (q *Queue) SnapshotHeld() *Snapshot {
 }
 
 // attachLocked returns the parts of the segments between two positions, and makes their segments retain them.
-func (q *Queue) attachLocked(from, to position) (extents []*extent) {
-	for _, s := range q.segments[q.indexLocked(from.segment):q.indexLocked(to.segment+1)] {
+func (q *Queue) attachLocked(from, to Position) (extents []*extent) {
+	for _, s := range q.segments[q.indexLocked(from.Segment):q.indexLocked(to.Segment+1)] {
 		e := &extent{segment: s, to: s.size}
-		if s.number == from.segment {
-			e.from = from.offset
+		if s.number == from.Segment {
+			e.from = from.Offset
 		}
-		if s.number == to.segment {
-			e.to = to.offset
+		if s.number == to.Segment {
+			e.to = to.Offset
 		}
 		if e.from < e.to {
 			extents = append(extents, e)
