@@ -87,6 +87,9 @@ func (s *peerService) Add(ctx context.Context, req *peerpb.AddRequest) (*peerpb.
 	if !s.membership.quorum.leads() {
 		return nil, toStatus(ErrNotLeader)
 	}
+	if err := s.membership.quorum.checkFence(ctx); err != nil { // saves repeating the slow checks
+		return nil, toStatus(err)
+	}
 	id, refusal, err := s.membership.addLocally(ctx, req.Address)
 	if err != nil {
 		return nil, toStatus(err)
@@ -143,6 +146,9 @@ func (s *introductionService) Form(ctx context.Context, req *peerpb.FormRequest)
 }
 
 func (s *introductionService) Join(ctx context.Context, req *peerpb.JoinRequest) (*peerpb.JoinResponse, error) {
+	if err := s.membership.quorum.checkFence(ctx); err != nil { // saves repeating the slow checks
+		return nil, toStatus(err)
+	}
 	if err := s.membership.admitAddress(ctx, serverID(req.Node, req.Instance), req.Address); err != nil {
 		return nil, toStatus(err)
 	}
@@ -197,6 +203,8 @@ func toStatus(err error) error {
 		return status.Error(codes.InvalidArgument, err.Error())
 	case errors.As(err, new(Conflict)):
 		return status.Error(codes.OutOfRange, err.Error())
+	case errors.As(err, new(staleFence)): // only sendFenced receives it
+		return status.Error(codes.AlreadyExists, err.Error())
 	case errors.Is(err, errDiverged):
 		return status.Error(codes.DataLoss, err.Error())
 	default:

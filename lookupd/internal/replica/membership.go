@@ -168,11 +168,17 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	// placeholder, and removes a non-voter. Both free the address, which is necessary because the new instance usually
 	// has the same address, and Raft rejects duplicates.
 	for _, s := range replaced {
+		if err := m.quorum.checkFence(ctx); err != nil {
+			return err
+		}
 		if err := m.vacate(ctx, s); err != nil {
 			return err
 		}
 	}
 
+	if err := m.quorum.beginChange(ctx); err != nil {
+		return err
+	}
 	m.log.Info("adding a member as a non-voter", "member", req.Node, "instance", req.Instance, "address", req.Address)
 	if err := await(ctx, m.configuration.AddNonvoter(id, raft.ServerAddress(req.Address), 0, joinTimeout)); err != nil {
 		return fmt.Errorf("add %s: %w", id, err)
@@ -351,6 +357,9 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		sleep(ctx, retryPause)
 		instances, voters, live = m.planRemoval(id)
 	}
+	if err := m.quorum.beginChange(ctx); err != nil {
+		return err
+	}
 
 	// Only a leader knows which voters are live and can transfer leadership, so two of the cases require leadership. A
 	// member that has lost it gets ErrNotLeader from RemoveServer below.
@@ -407,8 +416,8 @@ func (m *membership) removeAt(ctx context.Context, leader raft.Server, id string
 	if err != nil {
 		return err
 	}
-	if _, err := client.Remove(ctx, &peerpb.RemoveRequest{Node: id}); err != nil {
-		return fromStatus(err)
-	}
-	return nil
+	return fromStatus(sendFenced(ctx, func(ctx context.Context) error {
+		_, err := client.Remove(ctx, &peerpb.RemoveRequest{Node: id})
+		return err
+	}))
 }

@@ -74,6 +74,9 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 		}
 	}
 
+	if err := m.quorum.checkFence(ctx); err != nil { // the node's join request begins the change
+		return "", "", err
+	}
 	m.adding.Store(st.Address, true)
 	defer m.adding.Delete(st.Address)
 	if !st.Waiting {

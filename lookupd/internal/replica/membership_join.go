@@ -422,7 +422,7 @@ func (m *membership) joinVia(ctx context.Context, addresses ...string) error {
 	m.referral.Store(st)
 	var resp *peerpb.JoinResponse
 	err = m.peers.Introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
-		resp, err = c.Join(ctx, &peerpb.JoinRequest{Node: m.quorum.node, Instance: m.quorum.instance, Address: m.opts.address()})
+		resp, err = m.requestJoin(ctx, c)
 		return err
 	})
 	if err != nil {
@@ -432,6 +432,15 @@ func (m *membership) joinVia(ctx context.Context, addresses ...string) error {
 		return err
 	}
 	return m.store.SetClusterID(resp.Cluster)
+}
+
+// requestJoin asks the leader to record this node. It returns a gRPC error.
+func (m *membership) requestJoin(ctx context.Context, leader peerpb.IntroductionClient) (resp *peerpb.JoinResponse, err error) {
+	err = sendFenced(ctx, func(ctx context.Context) error {
+		resp, err = leader.Join(ctx, &peerpb.JoinRequest{Node: m.quorum.node, Instance: m.quorum.instance, Address: m.opts.address()})
+		return err
+	})
+	return resp, err
 }
 
 // A refusedJoin is a join error from the leader at via. Its text omits the gRPC prefix.

@@ -169,7 +169,7 @@ func (m *membership) announceToLeader(ctx context.Context, leader string) error 
 		if belongs.Out != "" {
 			return Conflict("NO_MEMBER: " + belongs.Out)
 		}
-		_, err = c.Join(ctx, &peerpb.JoinRequest{Node: m.quorum.node, Instance: m.quorum.instance, Address: m.opts.address()})
+		_, err = m.requestJoin(ctx, c)
 		return fromStatus(err)
 	})
 }

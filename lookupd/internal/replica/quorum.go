@@ -56,6 +56,7 @@ type quorum struct {
 	leading       broadcast                     // notified when the known leader or the local Raft state changes
 	lastLeader    atomic.Pointer[raft.ServerID] // the leader last seen by recordLeader
 	leaderChanges atomic.Uint64
+	changesBegun  atomic.Uint64 // see beginChange
 }
 
 // consensus is the part of *raft.Raft that the components use.
@@ -146,7 +147,7 @@ func (q *quorum) awaitElection(ctx context.Context) {
 }
 
 // atLeader runs a leader-only operation within changeTimeout. It calls here if this member is the
-// leader, and otherwise calls there with a client for the leader.
+// leader, and otherwise calls there with a client for the leader, as sendFenced does.
 func (q *quorum) atLeader(
 	ctx context.Context, here func(context.Context) error, there func(context.Context, peerpb.PeerClient) error,
 ) error {
@@ -164,10 +165,7 @@ func (q *quorum) atLeader(
 	if err != nil {
 		return err
 	}
-	if err := there(ctx, client); err != nil {
-		return fromStatus(err)
-	}
-	return nil
+	return fromStatus(sendFenced(ctx, func(ctx context.Context) error { return there(ctx, client) }))
 }
 
 // servers returns the members of the latest known configuration, with the addresses to dial.

@@ -31,6 +31,7 @@ const (
 	namePaused
 	nameUnpaused
 	silenceChanged
+	silenceStored // any silence
 	replicaSetChanged
 	incidentsChanged
 )
@@ -141,6 +142,9 @@ func (c *changeIndex) record(index uint64, b *fsmpb.Batch, view *fsm.View) {
 			set(nameDeleted, k.DeleteChannel.GetTopic(), k.DeleteChannel.GetChannel())
 		case *fsmpb.Mutation_Acknowledge:
 			set(silenceChanged, k.Acknowledge.GetProblem(), "")
+			if len(k.Acknowledge.GetNotice()) > 0 {
+				set(silenceStored, "", "")
+			}
 		case *fsmpb.Mutation_SetReplicaSet:
 			set(replicaSetChanged, k.SetReplicaSet.GetPrimary(), "")
 		case *fsmpb.Mutation_UpdateIncidents:
@@ -149,20 +153,35 @@ func (c *changeIndex) record(index uint64, b *fsmpb.Batch, view *fsm.View) {
 	}
 }
 
-// dropConflicts replaces each fenced mutation of b that conflicts with a change at or after the fence. The index
-// must have the entries between view and b, unless complete is false. If a change may be unknown, all fenced
-// mutations are replaced.
+// dropConflicts replaces each fenced mutation of b that conflicts with a change at or after the fence, or that
+// may evict a silence. The index must have the entries between view and b, unless complete is false. If a change may
+// be unknown, all fenced mutations are replaced.
 func (c *changeIndex) dropConflicts(b *fsmpb.Batch, fence *peerpb.Fence, view *fsm.View, complete bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// The changes are known from the first applied entry, or else from the first unapplied one.
 	known := complete && (fence.Index > view.Index() || (c.first != 0 && fence.Index >= c.first))
 	changedSince := func(conflict change) bool { return c.last[conflict] >= fence.Index }
+	freeSilences := view.NoticeCapacity()
+	if c.last[silenceStored.of("", "")] > view.Index() {
+		freeSilences = 0 // the number is unknown until that entry is applied, so the writer must try again
+	}
 	for i, m := range b.Mutations {
-		if slices.Contains(fence.Mutations, uint32(i)) && (!known || slices.ContainsFunc(conflictsOf(m), changedSince)) {
+		evicts := false
+		if addsSilence(m, view) {
+			freeSilences--
+			evicts = freeSilences < 0
+		}
+		if slices.Contains(fence.Mutations, uint32(i)) && (!known || evicts || slices.ContainsFunc(conflictsOf(m), changedSince)) {
 			b.Mutations[i] = fsm.Unregister(0, "", "") // no session has the number 0; see resultDropped
 		}
 	}
+}
+
+// addsSilence reports whether m stores a silence for a problem that has none in view.
+func addsSilence(m *fsmpb.Mutation, view *fsm.View) bool {
+	a := m.GetAcknowledge()
+	return len(a.GetNotice()) > 0 && !slices.ContainsFunc(view.Notices(), func(n fsm.Note) bool { return n.ID == a.GetProblem() })
 }
 
 // resultDropped is the result of a fenced mutation that the leader has dropped. Its replacement has no effect in any

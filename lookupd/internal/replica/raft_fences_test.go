@@ -320,3 +320,26 @@ func TestLeaderDropsAWriteIfChangesAfterItsFenceAreUnknown(t *testing.T) {
 		}
 	}
 }
+
+func TestConcurrentSilencesEvictNoOther(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		silence := func(id any) *fsmpb.Mutation { return fsm.Acknowledge(fmt.Sprint(id), []byte("{}")) }
+		leader := c.leader()
+		var filling *Proposal
+		for i := range leader.View().NoticeCapacity() - 1 {
+			filling = leader.SubmitFenced(t.Context(), silence(i))
+		}
+		c.must(filling.Wait())
+		c.net.Slow(50*time.Millisecond, 0)
+		var writers sync.WaitGroup
+		for i := range 6 {
+			writers.Go(func() { c.nodes[c.ids[i%3]].write(t.Context(), silence(-1-i)) }) // all but one fail
+		}
+		writers.Wait()
+		c.must(leader.write(t.Context(), silence(1))) // a replacement needs no space
+		if view := leader.View(); view.NoticeCapacity() != 0 || view.Notices()[0].ID != "0" {
+			t.Errorf("there is space for %d silences, and the oldest is %s; want 0 and 0", view.NoticeCapacity(), view.Notices()[0].ID)
+		}
+	})
+}

@@ -55,9 +55,12 @@ func (s *succession) transfer(ctx context.Context, to string) error {
 // transferOnLeader performs transfer on the leader.
 func (s *succession) transferOnLeader(ctx context.Context, to string) error {
 	if to == s.quorum.node && s.quorum.leads() {
-		return nil
+		return s.quorum.beginChange(ctx) // a delayed transfer must not undo this one
 	}
 	if err := s.checkLinks(ctx, to); err != nil {
+		return err
+	}
+	if err := s.quorum.beginChange(ctx); err != nil {
 		return err
 	}
 	next, err := s.transferAndWait(ctx, to)
