@@ -142,7 +142,7 @@ func TestGet(t *testing.T) {
 func TestRedirectKeepsTheMessage(t *testing.T) {
 	t.Parallel()
 	const message = "a & b/c"
-	for status, path := range map[int]string{301: "/new", 302: "/old", 307: "/old", 308: "/new"} {
+	for status, path := range map[int]string{301: "/old/", 302: "/old", 307: "/old", 308: "/old"} {
 		for _, flag := range []string{"--post=%s/old", "--get=%s/old?m=%%s"} {
 			n, s := nsqdtest.Start(t), newFakeServer(t)
 			old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -176,12 +176,12 @@ func TestRedirectKeepsTheMessage(t *testing.T) {
 func TestRedirectWithoutTheMessageFails(t *testing.T) {
 	t.Parallel()
 	n, s := nsqdtest.Start(t), newFakeServer(t)
-	old := httptest.NewServer(http.RedirectHandler(s.URL+"/login", http.StatusMovedPermanently))
+	old := httptest.NewServer(http.RedirectHandler(s.URL+"/login/secret-words", http.StatusMovedPermanently))
 	defer old.Close()
 	c := start(t, n, "--get="+old.URL+"/?m=%s")
 	n.Publish("t", "secret-words")
 	n.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
-	c.Stderr.Await(t, `GET \S+: 301 Moved Permanently: redirected to a URL on \S+ that does not contain the message`)
+	c.Stderr.Await(t, `GET \S+: 301 Moved Permanently: redirected to a page at `+s.URL+` that`)
 	if len(s.received()) > 0 || strings.Contains(c.Stderr.String(), "secret") {
 		t.Errorf("requests %v, want none, and a log without the message body:\n%s", s.received(), c.Stderr.String())
 	}
@@ -195,7 +195,7 @@ func TestRedirectToALoginPageKeepsTheMessageQueued(t *testing.T) {
 	c := start(t, n, "--post="+endpoint.URL+"/in")
 	n.Publish("t", "m")
 	n.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
-	c.Stderr.Await(t, `302 Found: redirected .* must answer 200 .* or 303`)
+	c.Stderr.Await(t, `302 Found: redirected to a page at `+login.URL+`/login .* must answer 200, .* 303`)
 	if received := login.received(); len(received) > 0 {
 		t.Errorf("the login page received %v", received)
 	}

@@ -29,7 +29,8 @@ const maxAnswer = 64 << 10
 // net/http's default of two idle connections per host: each can occupy a worker of the server.
 func (o *options) client() *http.Client {
 	return &http.Client{
-		Timeout: o.requestTimeout,
+		Timeout:       o.requestTimeout,
+		CheckRedirect: redirect,
 		Transport: &http.Transport{
 			DialContext:         (&net.Dialer{Timeout: o.connectTimeout, KeepAlive: 30 * time.Second}).DialContext,
 			MaxIdleConns:        100,
@@ -141,9 +142,7 @@ func (s *sender) send(address string, message []byte) error {
 	if host := req.Header.Get("Host"); host != "" {
 		req.Host = host // net/http ignores the header field
 	}
-	client := *s.client
-	client.CheckRedirect = func(next *http.Request, via []*http.Request) error { return redirect(next, via, message) }
-	resp, err := client.Do(req)
+	resp, err := s.client.Do(req)
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", method, mask.Text(address), cause(err))
 	}
