@@ -278,7 +278,7 @@ func (c *Client) Tombstone(ctx context.Context, lookupds []string, node, topic s
 var ErrTopicNotEmpty = errors.New("a tombstone deletes the topic on the nsqd")
 
 // TombstoneIfEmpty is like Tombstone, but changes nothing and returns an error if the topic has messages on
-// the nsqd. It deletes the topic only if the nsqd confirms immediately beforehand that it has none.
+// the nsqd. If a message arrives later, the tombstone stays, and the Result of the nsqd has an error.
 func (c *Client) TombstoneIfEmpty(ctx context.Context, lookupds []string, node, topic string) ([]Result, error) {
 	checkEmpty := func() error {
 		stats, err := c.Stats(ctx, node, StatsFilter{Topic: topic})
@@ -291,10 +291,11 @@ func (c *Client) TombstoneIfEmpty(ctx context.Context, lookupds []string, node, 
 		return nil, err
 	}
 	return c.tombstone(ctx, lookupds, node, topic, func(address string) error {
-		if err := checkEmpty(); err != nil {
+		if err := checkEmpty(); err != nil { // upstream's nsqd ignores if_empty
 			return err
 		}
-		return c.delete(ctx, address, object{topic: topic})
+		query := url.Values{"topic": {topic}, "if_empty": {"true"}}
+		return ignoreMissing(c.do(ctx, address, &request{method: http.MethodPost, path: "/topic/delete", query: query, again: true}))
 	}), nil
 }
 

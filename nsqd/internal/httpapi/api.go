@@ -200,6 +200,9 @@ func (a *API) deleteTopic(r *http.Request) (any, error) {
 	if !params.Has("topic") {
 		return nil, errMissingTopic
 	}
+	if params.Get("if_empty") == "true" {
+		return nil, httpError(a.queues.DeleteTopicIfEmpty(params.Get("topic")))
+	}
 	return nil, httpError(a.queues.DeleteTopic(params.Get("topic")))
 }
 
@@ -347,6 +350,8 @@ func httpError(err error) error {
 		return errExiting
 	case errors.Is(err, queue.ErrTopicNotFound):
 		return errTopicNotFound
+	case errors.Is(err, queue.ErrTopicNotEmpty):
+		return httpapi.NewError(http.StatusConflict, "TOPIC_NOT_EMPTY")
 	case errors.Is(err, queue.ErrChannelNotFound):
 		return errChannelNotFound
 	case errors.Is(err, queue.ErrQueueFull):
