@@ -340,6 +340,7 @@ type storedQueues struct {
 
 	Primary      bool                   // it has a replica, which the test does not start
 	Crashes      int                    // the count in nsqd.crashes.json; 0 skips the check
+	Metadata     string                 // a part of nsqd.dat that must remain when nsqd rewrites the file
 	Full         []string               // topics whose policy rejects the next publish
 	DeadLettered *storedDeadLetter      `json:"dead_lettered"`
 	DeadLetters  *storedDeadLetterTopic `json:"dead_letters"`
@@ -518,6 +519,9 @@ func (want *storedQueues) takeAll(t *testing.T, data string, due bool) {
 	}
 	d.MustStop()
 	harness.NoBadFiles(t, data)
+	if text, err := os.ReadFile(filepath.Join(data, "nsqd.dat")); err != nil || !strings.Contains(string(text), want.Metadata) {
+		t.Errorf("nsqd.dat is %s, %v; want it to contain %s", text, err, want.Metadata)
+	}
 }
 
 // deliveryTimeout returns how long a consumer waits for a due message.

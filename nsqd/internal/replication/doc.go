@@ -114,7 +114,12 @@
 //	copies.key                    a secret with which the primary proves its ID to holders
 //	copies.ledger                 the primary's ledger and last known configuration
 //	replicas/PRIMARY/state.json   a holder's facts about one copy
-//	replicas/PRIMARY/NUMBER.log   the copy: the checksummed records of the stream; see also endMark
+//	replicas/PRIMARY/NUMBER.log   the copy: the checksummed records of the stream
+//
+// A NUMBER.log is a sequence of entries. Each has the length of its records and their CRC-32C, as big-endian
+// 32-bit numbers, and then the records. After a crash, the last entry may be followed by an end mark: the length 0,
+// the four bytes "end.", and any number of zeros up to the end of the file. Anything else after the last entry is
+// damage. See endMark for the reason.
 //
 // Package oldcopies migrates the copies in format 1.
 package replication
