@@ -340,7 +340,7 @@ type storedQueues struct {
 
 	Primary      bool                   // it has a replica, which the test does not start
 	Crashes      int                    // the count in nsqd.crashes.json; 0 skips the check
-	Metadata     string                 // a part of nsqd.dat that must remain when nsqd rewrites the file
+	Subscription string                 // a part of a topic's subscription in nsqd.dat
 	Full         []string               // topics whose policy rejects the next publish
 	DeadLettered *storedDeadLetter      `json:"dead_lettered"`
 	DeadLetters  *storedDeadLetterTopic `json:"dead_letters"`
@@ -378,6 +378,9 @@ func (want *storedQueues) open(t *testing.T, unpack func(*testing.T) string, pol
 	}
 	if want.Crashes > 0 {
 		t.Run("crashes", func(t *testing.T) { want.countCrashes(t, unpack(t)) })
+	}
+	if want.Subscription != "" {
+		t.Run("subscription", func(t *testing.T) { want.keepSubscription(t, unpack(t)) })
 	}
 	t.Run("now", func(t *testing.T) { want.takeAll(t, unpack(t), time.Now().After(want.Due)) })
 	if want.Due.IsZero() {
@@ -443,6 +446,17 @@ func (want *storedQueues) enforce(t *testing.T, data string, policies storedPoli
 		}
 		return nil
 	})
+}
+
+// keepSubscription checks that an nsqd with an nsqlookupd keeps the stored subscription when it rewrites nsqd.dat.
+func (want *storedQueues) keepSubscription(t *testing.T, data string) {
+	registry := startStoredRegistry(t, t.TempDir())
+	d := harness.StartNSQDWith(t, "ours", append([]string{"--data-path=" + data}, want.Flags...), registry.TCP)
+	d.CreateTopic("new")
+	d.MustStop()
+	if text, err := os.ReadFile(filepath.Join(data, "nsqd.dat")); err != nil || !strings.Contains(string(text), want.Subscription) {
+		t.Errorf("nsqd.dat is %s, %v; want it to contain %s", text, err, want.Subscription)
+	}
 }
 
 // countCrashes checks that nsqd adds the archived kill to the stored count. The count restarts
@@ -519,9 +533,6 @@ func (want *storedQueues) takeAll(t *testing.T, data string, due bool) {
 	}
 	d.MustStop()
 	harness.NoBadFiles(t, data)
-	if text, err := os.ReadFile(filepath.Join(data, "nsqd.dat")); err != nil || !strings.Contains(string(text), want.Metadata) {
-		t.Errorf("nsqd.dat is %s, %v; want it to contain %s", text, err, want.Metadata)
-	}
 }
 
 // deliveryTimeout returns how long a consumer waits for a due message.
