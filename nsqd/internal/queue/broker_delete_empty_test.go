@@ -6,7 +6,24 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/replication"
 )
+
+// A failover finishes the messages in the copy if their import succeeds.
+func TestImportFailsOnceAnEmptyTopicIsBeingDeleted(t *testing.T) {
+	inLab(t, func(*options.Options) {}, func(l *lab) {
+		r := newDeliveryRig(l, 0)
+		topic := r.c.topic
+		r.check(l.topics.detachIfEmpty(topic))
+		part := importPart{to: r.c.Ref(), foreign: true, batches: []replication.Batch{{Frames: (&Message{Body: []byte("m")}).appendFrame(nil)}}}
+		if _, err := part.put(); !errors.Is(err, ErrClosing) {
+			l.T.Errorf("got %v, want ErrClosing", err)
+		}
+		r.check(l.topics.discard(topic))
+	})
+}
 
 func TestDeleteTopicIfEmptyKeepsMessagesThatAreArriving(t *testing.T) {
 	simulate(t, func(t *testing.T) {

@@ -147,6 +147,10 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	t := p.to.topic
 	env := t.env
 	messages, origins := p.unpack()
+	if _, err := t.beginReceive(p.to.channel); err != nil { // keeps DeleteTopicIfEmpty from deleting the messages
+		return receipt, err
+	}
+	defer t.endReceive()
 	enqueue := t.enqueue
 	var channels []*Channel
 	if c := p.to.channel; c != nil {
