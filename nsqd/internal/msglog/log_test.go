@@ -328,6 +328,26 @@ func TestAppendsStopWhileTheirFileCannotBeWritten(t *testing.T) {
 	r.wantAfterPowerFailure("a", "onetwo")
 }
 
+func TestRunsBehindAStoredBacklogAreSpilledEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1 << 20
+		r, eighth := newRig(t, 1, size), strings.Repeat("e", size/8)
+		wantStored := func(text string, want int) {
+			t.Helper()
+			r.must(r.commit("a", text))
+			synctest.Wait()
+			if got := len(r.disk.Contents()["a"]); got != want {
+				t.Errorf("the file has %d bytes, want %d", got, want)
+			}
+		}
+		wantStored(eighth, 0) // its reader may still keep up
+		r.must(r.log.Stream("a").Spill())
+		wantStored("small", size/8)
+		wantStored(eighth, size/4+len("small"))
+		r.must(r.log.Close())
+	})
+}
+
 func TestOldRunsAreSpilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 1, 1<<20)

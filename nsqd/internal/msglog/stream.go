@@ -127,8 +127,12 @@ func (s *Stream) Append(writes []Write) {
 	s.changedLocked()
 	s.lastAppend, l.lastAppend = s.last, s.last
 
+	// The runs behind a stored backlog will hardly be released soon, and each snapshot would write them again.
+	behindBacklog := s.released.before(s.stored) && s.bytes >= l.config.Size/8
 	if l.fillLocked() > 0.5 {
 		l.config.Work.Spills.GoOnce(&l.awaitsRelief, func() { l.relieve() }) // Config.Failed receives the errors
+	} else if behindBacklog {
+		l.config.Work.Spills.GoOnce(&s.awaitsSpill, func() { s.Spill() }) // Config.Failed receives the error
 	}
 }
 
