@@ -7,21 +7,28 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
 )
 
 // A failover finishes the messages in the copy if their import succeeds.
 func TestImportFailsOnceAnEmptyTopicIsBeingDeleted(t *testing.T) {
-	inLab(t, func(*options.Options) {}, func(l *lab) {
-		r := newDeliveryRig(l, 0)
-		topic := r.c.topic
-		r.check(l.topics.detachIfEmpty(topic))
-		part := importPart{to: r.c.Ref(), foreign: true, batches: []replication.Batch{{Frames: (&Message{Body: []byte("m")}).appendFrame(nil)}}}
-		if _, err := part.put(); !errors.Is(err, ErrClosing) {
-			l.T.Errorf("got %v, want ErrClosing", err)
+	simulate(t, func(t *testing.T) {
+		s := startServer(t, nil)
+		topic, err := s.Topic("t")
+		if err == nil {
+			err = s.topics.detachIfEmpty(topic)
 		}
-		r.check(l.topics.discard(topic))
+		if err != nil {
+			t.Fatal(err)
+		}
+		frames := (&Message{Body: []byte("m")}).appendFrame(nil)
+		part := importPart{to: topic.Ref(), foreign: true, batches: []replication.Batch{{Frames: frames}}}
+		if _, err := part.put(); !errors.Is(err, ErrClosing) {
+			t.Errorf("got %v, want ErrClosing", err)
+		}
+		if err := s.topics.discard(topic); err != nil {
+			t.Error(err)
+		}
 	})
 }
 
