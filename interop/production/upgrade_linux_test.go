@@ -62,7 +62,7 @@ func TestDataOfThePreviousReleaseOpensAfterSIGKILL(t *testing.T) {
 }
 
 // upgradeAfter ends all daemons of the previous release under load, and starts the current ones on their data.
-// It then returns to the previous release in the same way.
+// It then returns to the previous release in the same way, but with the graceful stop of nsqd that the manual requires.
 func upgradeAfter(t *testing.T, end string) {
 	requireDebianServices(t)
 	previous := previousRelease(t)
@@ -77,6 +77,11 @@ func upgradeAfter(t *testing.T, end string) {
 
 		for _, r := range []release{currentRelease(), previous} {
 			s.onClusterHosts(end + " nsqd nsqlookupd")
+			if r.version == previous.version && end != "systemctl stop" { // only the current release can recover its message log
+				s.onClusterHosts("systemctl start nsqlookupd nsqd")
+				u.awaitRunning(currentRelease())
+				s.onClusterHosts("systemctl stop nsqd && " + end + " nsqlookupd")
+			}
 			s.install(r)
 			s.onClusterHosts("systemctl start nsqlookupd nsqd")
 			u.awaitRunning(r)
