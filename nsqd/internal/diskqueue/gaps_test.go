@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 
 	"nsqraft/internal/testing/seeded"
@@ -75,6 +77,71 @@ func TestPowerFailuresAreNoCorruption(t *testing.T) {
 	}
 	if gapFiles == 0 {
 		t.Error("no power failure has left a gap")
+	}
+}
+
+func TestPowerFailureDoesNotMixAFailedPutIntoALaterMessage(t *testing.T) {
+	for seed := range uint64(60) {
+		random := seeded.Rand(t, seed, 0)
+		disk := simdisk.New(simdisk.Config{Size: 1 << 30, BlockSize: sectorSize, Journal: simdisk.Journal(seed % 2), Rand: random})
+		alive, kill := context.WithCancel(t.Context())
+		mount := disk.Mount(alive)
+		d := &faultyDisk{FS: mount, fault: map[string]error{}, room: 3000}
+		var r reports
+		o := checksumOptions(&r)
+		o.Checksums, o.MaxBytesPerFile = false, 1<<20
+		q, err := openOn(d, simdisk.Root, o)
+		must(t, err)
+		mustPut(t, q, largeMessages(0, 1)...)
+
+		// A round syncs the partial write just before its truncation. It runs within the put, or outlasts it and closes
+		// the files.
+		var outlasting *batch
+		var round sync.WaitGroup
+		if seed%4 < 2 {
+			q.mu.Lock()
+			outlasting = q.beginUnlocking()
+			q.mu.Unlock()
+		}
+		d.step = func() {
+			d.step = nil
+			if outlasting == nil {
+				must(t, q.Sync())
+				return
+			}
+			synced := make(chan struct{})
+			d.step = sync.OnceFunc(func() { close(synced) }) // the write of the positions
+			d.set("write", nil)
+			round.Go(func() {
+				q.mu.Lock()
+				q.roundAndUnlock(outlasting, true, true)
+			})
+			<-synced
+		}
+		d.set("write", syscall.EIO)
+		if q.Put([]byte(nsqMessage(1e18, 0, 1, strings.Repeat("refused", 600)))) == nil {
+			t.Fatal("the put has succeeded")
+		}
+		round.Wait()
+		d.set("write", nil)
+		mustPut(t, q, largeMessages(2, 5)...)
+		if seed%3 == 0 {
+			must(t, q.SyncPositions())
+		}
+		kill()
+		q.Close() // it fails without an effect
+		mount.CloseFiles()
+		disk.LosePower()
+
+		q, err = openOn(disk.Mount(t.Context()), simdisk.Root, o)
+		must(t, err)
+		if slices.ContainsFunc(drain(t, q), func(m string) bool { return strings.Contains(m, "refused") }) {
+			t.Errorf("seed %d: a message has a part of the refused one", seed)
+		}
+		must(t, q.Close())
+		if corrupt := slices.DeleteFunc(damages(&r), func(d *Damage) bool { return d.Unsynced }); len(corrupt) > 0 {
+			t.Errorf("seed %d: reported %v", seed, corrupt)
+		}
 	}
 }
 

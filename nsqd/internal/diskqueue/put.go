@@ -141,9 +141,14 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 	if err != nil {
 		return nil, 0, err
 	}
+	before := q.batchBetweenRounds()
 	pieces, err := q.writePieces(tail, next, frames)
 	if err != nil {
 		q.undo(pieces)
+		wroteTail := len(pieces) > 0 && !pieces[0].created
+		if wroteTail && (before == nil || before != q.batchBetweenRounds()) {
+			q.sealUndone()
+		}
 		return nil, 0, err
 	}
 	if last := pieces[len(pieces)-1]; last.created {
@@ -164,6 +169,27 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 	b, unsynced = q.batch, q.unsynced
 	q.mu.Unlock()
 	return b, unsynced, nil
+}
+
+// batchBetweenRounds returns the batch of the next round, or nil during a round. Two equal results other than nil
+// prove that no round has run between the calls.
+func (q *Queue) batchBetweenRounds() *batch {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.running != nil {
+		return nil
+	}
+	return q.batch
+}
+
+// sealUndone seals the last segment after a round may have synced the bytes of a failed append, but not their removal.
+// A power failure could otherwise mix them into the body of a later message. q.writing is held.
+func (q *Queue) sealUndone() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.sealed = true
+	q.unsynced++ // the file stays open until a round has synced the truncation
+	q.changedLocked()
 }
 
 // openTail prepares an append. It returns an empty piece at the end of the last segment, with an open file, or the

@@ -234,7 +234,7 @@ type Queue struct {
 
 	batch    *batch // the puts since the last round began
 	running  *batch // the batch of the round in progress; nil if there is none
-	unsynced int64  // number of messages in batch
+	unsynced int64  // number of messages in batch; sealUndone adds one
 	failed   error  // error of the last round; cleared by the next Put
 
 	unsafe   *failedSync // see Durable; nil if no fsync has failed
