@@ -30,7 +30,7 @@ func (t *Topic) registersLocked(c *Channel) bool {
 // noteRequestLocked registers the named channel, if it exists and was withheld.
 func (t *Topic) noteRequestLocked(name string) {
 	if t.subscription.ChannelRequested(name) && t.channels[name] != nil && !t.closing {
-		t.noteCreatedLocked(name)
+		t.noteUnsaved(name) // the channel survives a crash without this write, so no creation waits for it
 		t.env.metadata.Changed(t.name, name, true)
 	}
 }

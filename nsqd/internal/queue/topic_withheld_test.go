@@ -2,6 +2,7 @@ package queue
 
 import (
 	"encoding/binary"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -201,6 +202,31 @@ func TestStoredWithheldChannelsStayUnregistered(t *testing.T) {
 		s.wantRegistration("a", false)
 		s.wantRegistration("b", false)
 		s.wantRegistration("c", true)
+	})
+}
+
+// An application that creates its channel before it subscribes must be able to drain a full disk.
+func TestCreatingAStoredWithheldChannelNeedsNoWrite(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newServerWithChannel(t)
+		s.missDeletion()
+		s.wantRegistration("a", false)
+
+		// No file can replace a directory.
+		path := filepath.Join(s.dir, "nsqd.dat")
+		if err := errors.Join(os.Remove(path), os.Mkdir(path, 0o700)); err != nil {
+			t.Fatal(err)
+		}
+		defer os.Remove(path)
+		for _, tt := range []struct {
+			channel string
+			fails   bool
+		}{{"a", false}, {"new", true}} {
+			s.onNSQD("/channel/create", tt.channel)
+			if err := s.FindTopic("t").AwaitCreation(tt.channel); (err != nil) != tt.fails {
+				t.Errorf("creation of channel %s: got error %v, want a failure: %t", tt.channel, err, tt.fails)
+			}
+		}
 	})
 }
 
