@@ -25,6 +25,26 @@ func TestGracefulRestartKeepsTheOrderOfUndeliveredMessages(t *testing.T) {
 	})
 }
 
+func TestCrashKeepsTheOrderOfRestoredMessages(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		r := newDeliveryRig(l, 1)
+		l.Publish("t", numbers(0, 20)...)
+		l.Publish("t", "deleted")
+		last := queuedIDs(t, r.c)[20:]
+		r.consume(1, r.fin) // reads all of them
+		_, err := r.c.DeleteByID(t.Context(), last)
+		r.check(err)
+		l.Publish("t", numbers(20, 40)...)
+		time.Sleep(2 * l.opts.SyncTimeout)
+
+		c := l.restarted("kill").Consumer("t", "c", 1)
+		for _, body := range numbers(1, 40) {
+			c.Fin(c.WantMessage(body, 1))
+		}
+		c.WantNone(time.Second)
+	})
+}
+
 func TestPublishesQueueBehindTheBacklogOfTheirTopic(t *testing.T) {
 	for _, memory := range []int64{0, 10_000} {
 		inLab(t, unsyncedWith(memory), func(l *lab) {

@@ -130,6 +130,7 @@ func (c *Channel) queueRestoredLocked(m *Message, state chanstate.Change) {
 	}
 	m.detachBody()
 	c.backlog.pushBackLocked(m)
+	c.round++ // the next round would otherwise spill it, or deliver later messages first
 }
 
 // restoreUnreadUnlocking indexes the unread rewrites that the queue still has.
