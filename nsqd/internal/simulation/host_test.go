@@ -38,6 +38,8 @@ type host struct {
 	// stopping is the start of a graceful stop, until the next process serves. Otherwise it is nil.
 	stopping atomic.Pointer[time.Time]
 
+	compacted atomic.Pointer[time.Time] // the last compaction; may be nil
+
 	stored, committed horizon  // a crash and a power failure undo no earlier response
 	observed          *process // belongs to observeHorizons
 	bypassed          int      // the messages that noteBypass has visited; guarded by ledger.mu
@@ -168,6 +170,7 @@ func (p *process) run(clients *rand.Rand) {
 	h, w := p.host, p.host.w
 	defer p.release(false)
 	w.ledger.countRecords(h.currentDisk())
+	w.ledger.noteRestart(h)
 	if err := p.server.Open(); err != nil {
 		if p.alive.Err() == nil {
 			w.record("%v fails to start: %v", h, err)

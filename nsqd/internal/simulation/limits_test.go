@@ -41,6 +41,7 @@ const (
 	redelivered limit = "delivered before"
 	deferred    limit = "deferred publish"
 	beforeGap   limit = "read ahead of a parked or removed message"
+	compacted   limit = "read ahead of a compaction's rewrite before a restart"
 	relocated   limit = "moved, prioritized or failed over"
 	unexpired   limit = "expired before a policy raised max-age"
 	bypassed    limit = "topic backlog bypassed for a size limit, disk space or a delivery hold"
@@ -90,6 +91,7 @@ var documented = map[limit]struct{ page, heading string }{
 	redelivered:    {designPage, "Order"},
 	deferred:       {designPage, "Order"},
 	beforeGap:      {designPage, "Order"},
+	compacted:      {designPage, "Order"},
 	relocated:      {designPage, "Order"},
 	unexpired:      {designPage, "Order"},
 	bypassed:       {designPage, "Order"},

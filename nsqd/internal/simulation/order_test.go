@@ -136,6 +136,13 @@ func (l *ledger) noteChanged(h *host, changed channel) {
 	l.exemptFromOrder(beforeGap, func(m *message, c channel) bool { return m.origin == h && c == changed })
 }
 
+// noteRestart records that the host starts nsqd. Only a message from before the last compaction can precede a rewrite.
+func (l *ledger) noteRestart(h *host) {
+	if at := h.compacted.Load(); at != nil {
+		l.exemptFromOrder(compacted, func(m *message, _ channel) bool { return m.origin == h && !m.published.After(*at) })
+	}
+}
+
 // noteMaxAgeRaised records that orders/a is about to get a longer max-age. Its pending dead letters then return to the
 // queue.
 func (l *ledger) noteMaxAgeRaised() {
