@@ -287,6 +287,47 @@ func TestLoggedQueueThatKeepsUpHasNoFile(t *testing.T) {
 	})
 }
 
+// A shutdown reopens each queue that has failed to close, whose stream may be ahead of the last commit.
+func TestReopenedLoggedQueueKeepsTheFilesOfTheLastCommit(t *testing.T) {
+	for _, rewrites := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newLoggedRig(t, seeded.Rand(t, 1, 0), 1<<20, 1<<20)
+			defer r.crash(false)
+			must(t, errors.Join(r.queues[0].Put(serialMessage(1)), r.stop()))
+			r.crash(false)
+			r.start()
+			q := r.queues[0]
+			must(t, errors.Join(q.Put(serialMessage(2)), r.log.Commit())) // in a second segment
+			_, err := q.Next(1, 1)
+			must(t, err)
+
+			r.disk.SetCondition(simdisk.LosingWrites)
+			if rewrites {
+				end := q.BeginRewrite()
+				must(t, q.Put(serialMessage(1)))
+				end()
+			}
+			q.Release(1)
+			if q.Close() == nil {
+				t.Fatal("the queue has closed without an error")
+			}
+			q, err = r.open(0, r.log)
+			if err == nil {
+				q.Close() // it fails again
+			}
+			if (err != nil) != rewrites { // a new queue would not know which puts are rewrites
+				t.Errorf("with rewrites %t, Open returned %v", rewrites, err)
+			}
+
+			r.crash(true)
+			r.start()
+			if got, d := unreadNumbers(t, r.queues[0]), r.damage.Load(); !slices.Equal(got, []int{1, 2}) || d != nil {
+				t.Errorf("with rewrites %t, the queue has %v and the damage %v, want both messages", rewrites, got, d)
+			}
+		})
+	}
+}
+
 func TestDeletedLoggedQueueLeavesNothingToItsSuccessor(t *testing.T) {
 	for seed := range uint64(10) {
 		synctest.Test(t, func(t *testing.T) {

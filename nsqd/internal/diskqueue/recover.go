@@ -212,6 +212,14 @@ func (q *Queue) readMeta() (storedMeta, error) {
 // recover rebuilds the queue's state from its files for Open, by the rules at the top of this file. The queue is not
 // in use yet, so recover needs no lock.
 func (q *Queue) recover() error {
+	// A queue that has failed to close can leave uncommitted puts in its stream. They may be rewrites, whose earlier
+	// records this queue would take for consumed ones.
+	if q.Logged() {
+		if err := q.stream.Sync(false, datadir.Now); err != nil {
+			return err
+		}
+	}
+
 	meta, err := q.readMeta()
 	if err != nil {
 		return err
@@ -637,6 +645,10 @@ func (q *Queue) removeStale(first int64) {
 		}
 		numbers = append(numbers, n)
 	}
+	if len(numbers) > 0 && q.Logged() && q.stream.Sync(true, datadir.Now) != nil {
+		return // the last commit may still refer to them, and the next Open removes them otherwise
+	}
+
 	slices.Sort(numbers) // the oldest is removed first, so that this search finds the rest after an interruption
 	stale := make([]*segment, len(numbers))
 	for i, n := range numbers {
