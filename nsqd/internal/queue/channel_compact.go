@@ -62,7 +62,7 @@ func (c *Channel) compactUnlocking() {
 		stuck = stuck[:i] // moving the later ones would free nothing
 	}
 
-	c.env.probe.reach(Compaction)
+	defer c.env.probe.reach(Compaction) // after the writes, which can fall behind later publishes
 	for _, m := range stuck {
 		m.detachBody()
 		b.compacting = m.ticket

@@ -58,7 +58,7 @@ func (p *process) reach(m queue.Mechanism) {
 	if m == queue.Parking {
 		p.parked.Store(true)
 	}
-	if m == queue.Compaction && p.alive.Err() == nil {
+	if m == queue.Compaction {
 		p.host.compacted.Store(new(time.Now()))
 	}
 	if m == queue.Repair { // a crash can leave the second record of a message on the replica only
