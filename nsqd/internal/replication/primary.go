@@ -2,6 +2,7 @@ package replication
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -348,7 +349,13 @@ func (p *Primary) Leave() Receipt {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.left = true
-	if l := p.streaming(); l != nil && !p.handedOver {
+
+	// A greeting erases the exit of the previous process from the copy, so this exit must follow it.
+	switch l := p.main; {
+	case l == nil, p.handedOver:
+	case l.heard.IsZero() && len(l.out.sent) == 0: // the greeting is not sent yet, and the exit waits for no dial
+		l.end(context.Canceled)
+	default:
 		return Receipt{request: l.send(requestLeave, nil)}
 	}
 	return Receipt{}

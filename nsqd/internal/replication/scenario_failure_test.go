@@ -142,6 +142,45 @@ func TestRecordedStopOfAnEarlierProcessPreventsNoFailover(t *testing.T) {
 	s.until("the failover is over", func() bool { return s.queued() == 10 })
 }
 
+// The record describes the previous process, so only the replica can learn how this one has ended.
+func TestStopDuringTheGreetingCausesNoFailover(t *testing.T) {
+	for name, progress := range map[string]func(s *scenario, l *Link) bool{
+		"before it is sent":    func(*scenario, *Link) bool { return true },
+		"after it has arrived": func(s *scenario, l *Link) bool { return len(l.out.sent) > 0 && !s.held(s.b).Left },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScenario(t, 2)
+			s.takeoverAfterStop = 10 * time.Minute
+			s.restartAll()
+			s.fill(s.a, 10)
+			s.shutDown(s.a)
+			s.noQuorum = true
+			s.boot(s.a)
+			p := s.a.process
+			for end := s.now.Add(5 * time.Second); p.primary.main == nil || !progress(s, p.primary.main); s.advance(10 * time.Microsecond) {
+				if s.now.After(end) {
+					t.Fatalf("timed out:%s", s.describe())
+				}
+			}
+			if p.primary.streaming() != nil {
+				t.Fatal("the greeting is over")
+			}
+
+			receipt := p.primary.Leave()
+			s.advance(time.Second)
+			if !answered(receipt) {
+				t.Error("the exit is still waiting")
+			}
+			s.close(p, func() {})
+			s.noQuorum = false
+			s.advance(s.world.takeover + 20*time.Second)
+			if s.queued() != 0 {
+				t.Errorf("the messages have failed over:%s", s.describe())
+			}
+		})
+	}
+}
+
 func TestPrimaryGivesWayWhileItsDiskFails(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)
