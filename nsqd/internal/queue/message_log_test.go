@@ -192,6 +192,46 @@ func TestStaleMessageLogFillsNoSuccessorOfADeletedQueue(t *testing.T) {
 	}
 }
 
+func TestStaleMessageLogKeepsADurableChannelOfAnEphemeralTopic(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newLogRig(t, time.Hour)
+		newDeliveryRigOf(r.lab, "e#ephemeral", "c", 0).put(1, 'm', 1, 0)
+		r.crash()
+		r.disk.Overwrite("nsqd.dat", []byte(rewrittenMetadata))
+
+		r.start(t, nil)
+		if got := r.bodies("e#ephemeral", "c"); !slices.Equal(got, []string{"m"}) {
+			t.Errorf("received %q", got)
+		}
+	})
+}
+
+func TestRecoveryOfTheMessageLogKeepsABacklogWithoutPositions(t *testing.T) {
+	for mode, change := range map[string]func(*options.Options){"synced": nil, "unsynced": unsynced} {
+		simulateSubtest(t, mode, func(t *testing.T) {
+			r := newLogRig(t, time.Hour)
+			d := newDeliveryRig(r.lab, 1)
+			for range 5 { // each takes a segment
+				d.put(1, 'm', 1, 0)
+				d.consume(1, d.fin)
+			}
+			r.Publish("t", "stored")
+			if err := r.Close(); err != nil {
+				t.Fatal(err)
+			}
+			r.disk.Overwrite("t:c.diskqueue.meta.dat", nil) // as after a stop on a full disk
+
+			r.start(t, nil)
+			r.Publish("t", "logged")
+			r.crash()
+			r.start(t, change)
+			if got, want := r.bodies("t", "c"), []string{"stored", "logged"}; !slices.Equal(got, want) {
+				t.Errorf("received %q, want %q", got, want)
+			}
+		})
+	}
+}
+
 func TestMissingMessageLogIsReportedAsDamage(t *testing.T) {
 	overwrite := func(size int) func(*diskRig) {
 		return func(r *diskRig) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/diskqueue"
@@ -107,6 +108,10 @@ func (d *Directory) recoverLog(dir string, topics []SavedTopic) (r msglog.Recove
 	}
 	claimed := d.metadata.claim == currentClaim
 	r, err = msglog.Recover(d.base, dir)
+	if r.Found() { // endOf and CloseLog need the segments before Load lists them
+		files := d.listFiles()
+		d.segments, err = files.segments, files.err
+	}
 	switch {
 	case err != nil:
 		return r, err
@@ -130,19 +135,19 @@ func (d *Directory) recoverLog(dir string, topics []SavedTopic) (r msglog.Recove
 	}
 
 	// Only another program drops the key "checksums". A queue that it does not list was deleted, because a publish
-	// waits until nsqd.dat lists its queues. A missing or restored nsqd.dat proves no deletion.
+	// waits until nsqd.dat lists its queues. A missing or restored nsqd.dat proves no deletion, and no nsqd.dat lists
+	// the channels of an ephemeral topic.
 	rewritten := !claimed && d.metadata.checksums.found == checksumsUnknown
 	listed := queueNames(topics)
 	unstored := r.Unstored()
 	if len(unstored) > 0 {
 		d.log.Warn("queuing the messages of a stale message log; some may be delivered twice")
-		files := d.listFiles()
-		d.segments, err = files.segments, files.err
 	}
 	places := make(map[string]msglog.Position)
 	for name := range unstored {
 		base := strings.TrimSuffix(name, ".dat") // a stream is named QUEUE.KIND or QUEUE.KIND.dat
-		if owner := strings.TrimSuffix(base, filepath.Ext(base)); rewritten && !listed[owner] {
+		owner := strings.TrimSuffix(base, filepath.Ext(base))
+		if topic, _, _ := strings.Cut(owner, ":"); rewritten && !listed[owner] && !wire.Ephemeral(topic) {
 			d.log.Warn("discarding the logged messages of a topic or channel that was deleted", "queue", owner)
 		} else if err == nil {
 			places[name], err = d.endOf(name)
