@@ -197,7 +197,8 @@ func (q *Queue) holdsRunLocked() bool { return q.Logged() && q.stateLocked() != 
 // bare reports whether the state refers to no file.
 func (s state) bare() bool { return s.released == s.tail && s.tail.Offset == 0 }
 
-// adoptLogged prepares Open for the segments that the log has, and returns the positions to start from.
+// adoptLogged prepares Open for the segments that the log has, and returns the positions to start from. Missing
+// numbers may follow those positions, so it requires Options.Listed.
 func (q *Queue) adoptLogged(meta storedMeta) storedMeta {
 	q.mu.Lock() // a spill may end at any time
 	defer q.mu.Unlock()

@@ -417,3 +417,72 @@ func TestRepeatedLoggedPutHasAllMessages(t *testing.T) {
 		must(t, r.stop())
 	})
 }
+
+// restartWithoutLog is a graceful stop, which removes the log, and a start.
+func (r *loggedRig) restartWithoutLog() {
+	must(r.T, r.stop())
+	r.crash(false)
+	r.disk.RemoveFiles(func(path string) bool { return slices.Contains(msglog.FileNames[:], path) })
+	r.start()
+	must(r.T, r.log.Commit())
+}
+
+func TestPositionsOfADeletedQueueHideNoMessageOfItsSuccessor(t *testing.T) {
+	for seed := range uint64(10) {
+		synctest.Test(t, func(t *testing.T) {
+			r := newLoggedRig(t, seeded.Rand(t, seed, 0), 1<<20, 1<<20)
+			defer r.crash(false)
+			must(t, errors.Join(r.queues[0].Put(serialMessage(1)), r.queues[0].stream.Spill(), r.queues[0].Empty()))
+			r.restartWithoutLog()
+
+			r.mount.Before = func() {
+				if _, ok := r.disk.Files()["q0.diskqueue.meta.dat"]; !ok { // only the sync of the removal fails
+					r.disk.SetCondition(simdisk.ReadOnly)
+				}
+			}
+			if r.queues[0].Delete() == nil {
+				t.Fatal("the deletion has succeeded")
+			}
+			r.mount.Before = nil
+			r.disk.SetCondition(simdisk.Working)
+
+			q, err := r.open(0, r.log)
+			must(t, err)
+			r.queues[0] = q
+			must(t, errors.Join(q.Put(serialMessage(2)), r.log.Commit()))
+			r.crash(true)
+			r.start()
+			if got := unreadNumbers(t, r.queues[0]); !slices.Equal(got, []int{2}) {
+				t.Errorf("with seed %d, the new queue has %v, want its message", seed, got)
+			}
+		})
+	}
+}
+
+func TestReleasedPositionInAMissingSegmentHidesNoLaterMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLoggedRig(t, seeded.Rand(t, 1, 0), 1<<20, 1<<20)
+		defer r.crash(false)
+		must(t, r.queues[0].Put(serialMessage(1)))
+		r.restartWithoutLog()
+		q := r.queues[0]
+		must(t, errors.Join(q.Put(serialMessage(2)), q.Put(serialMessage(3)), q.stream.Spill(), q.SyncPositions()))
+
+		for range 2 {
+			_, err := q.Next(1, 1)
+			must(t, err)
+		}
+		q.Release(2) // only the stream has this position, which is in the second segment
+		must(t, q.stream.Sync(true, datadir.Now))
+		r.crash(false)
+		r.disk.RemoveFiles(func(path string) bool { return path == q.file(1) })
+
+		r.start()
+		must(t, errors.Join(r.queues[0].Put(serialMessage(4)), r.queues[0].SyncPositions()))
+		r.crash(true)
+		r.start()
+		if got := unreadNumbers(t, r.queues[0]); !slices.Contains(got, 4) {
+			t.Errorf("the queue has %v, want the last message", got)
+		}
+	})
+}

@@ -268,9 +268,9 @@ func (q *Queue) recover() error {
 func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damage) error {
 	first, last := q.segments[0], q.segments[len(q.segments)-1]
 
-	// The last segments may be missing. A new one must still not be numbered below the recorded positions, or the next
-	// Open could mistake it for a consumed one.
-	q.next = max(meta.tail.Segment, last.number+1)
+	// The last segments may be missing. A new one must still follow the recorded positions, or the next Open could
+	// mistake its messages for consumed ones.
+	q.next = max(meta.firstUnused(), last.number+1)
 
 	// The next Put starts a new segment, because an fsync of the earlier process may have failed. On ext4, later
 	// writes to the same block would then be lost although their own fsync succeeds. A new segment also keeps

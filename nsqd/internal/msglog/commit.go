@@ -254,11 +254,7 @@ func (l *Log) prepare() error {
 	if !l.dirChanged.Swap(false) {
 		return nil
 	}
-	err := l.FS.SyncDir(l.config.Dir)
-	if err != nil {
-		l.dirChanged.Store(true)
-	}
-	return err
+	return l.SyncDir(l.config.Dir)
 }
 
 // endLocked records that recovery must ignore the earlier records with the name.

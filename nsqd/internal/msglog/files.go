@@ -116,6 +116,16 @@ func (l *Log) Remove(path string) error {
 	return err
 }
 
+// SyncDir implements datadir.FS. After a failure, the next commit syncs Config.Dir first. A power failure could
+// otherwise bring back the positions of a deleted queue, which would hide the messages of its successor.
+func (l *Log) SyncDir(dir string) error {
+	err := l.FS.SyncDir(dir)
+	if err != nil {
+		l.dirChanged.Store(true)
+	}
+	return err
+}
+
 // bypass precedes a change of a file that the log does not see. A run is spilled first, because the change may still
 // fail or be undone by a crash.
 func (l *Log) bypass(path string) error {
