@@ -35,6 +35,10 @@ const idleCheckTimeout = 30 * time.Second
 // absenceDelay is how long the registry may take to record that an nsqd is absent.
 const absenceDelay = 10 * time.Second
 
+// stopGrace is how long a stopping nsqd may keep its clients and its registrations. It waits for the registry for up to
+// 3 s, and then for its consumers and publishers.
+const stopGrace = 4300 * time.Millisecond
+
 // unservedIdle has the same policy as events/idle. No nsqd has its topic, so it must never expire.
 var unservedIdle = channel{"unserved", "idle"}
 
@@ -121,7 +125,7 @@ type idleUse struct {
 func (w *world) observeIdle(history *idleHistory) {
 	now := time.Now()
 	for _, h := range w.hosts {
-		d, p := h.currentDisk(), h.serving()
+		d, p := h.currentDisk(), h.answeringIdleChecks()
 		if h.is(&h.retired) {
 			delete(history.reachable, d)
 			continue
@@ -150,7 +154,21 @@ func (w *world) observeIdle(history *idleHistory) {
 	}
 }
 
-// idleUseOn returns the reason for which a host keeps events/idle now, or "". p is nil if its nsqd is not serving.
+// answeringIdleChecks is like serving, but also returns a process that is within stopGrace of its stop.
+func (h *host) answeringIdleChecks() *process {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := h.process
+	if h.retired || p == nil || p.alive.Err() != nil {
+		return nil
+	}
+	if stopped := p.stopped.Load(); p.serving.Load() || (stopped != nil && time.Since(*stopped) < stopGrace) {
+		return p
+	}
+	return nil
+}
+
+// idleUseOn returns the reason for which a host keeps events/idle now, or "". p is the result of answeringIdleChecks.
 func (w *world) idleUseOn(p *process) string {
 	if p == nil && !w.idle.expired.Load() { // later, it may have stopped without that channel
 		return "nsqd was not running"
