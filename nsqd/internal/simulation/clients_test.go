@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -19,13 +20,12 @@ import (
 
 // startClients creates the channels on a new process, and then runs its publisher and its consumers.
 func (w *world) startClients(p *process, rng *rand.Rand) {
-	to := clusterinfo.Targets{NSQDs: []string{p.host.httpAddress()}}
 	for _, c := range w.channels() {
 		if c == w.deadLetters() && w.tailsDeadLetters() { // its consumer creates it at the end
 			w.tasks.Go(func() { w.tailDeadLetters(p) })
 			continue
 		}
-		for slices.Contains(w.channels(), c) && w.admin.CreateChannel(p.alive, to, c.topic, c.name)[0].Err != nil {
+		for slices.Contains(w.channels(), c) && !w.createChannel(p, c) {
 			if !ctxtime.Sleep(p.alive, time.Second) {
 				return
 			}
@@ -54,6 +54,15 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 		})
 	}
 	w.runPublisher(p, rng)
+}
+
+// createChannel reports whether the channel exists after a request. A full disk fails the request although nsqd creates
+// the channel, and only the consumers can free that disk. See "Full disk" in docs/reference/storage.md.
+func (w *world) createChannel(p *process, c channel) bool {
+	h := p.host
+	err := w.admin.CreateChannel(p.alive, clusterinfo.Targets{NSQDs: []string{h.httpAddress()}}, c.topic, c.name)[0].Err
+	status, answered := errors.AsType[*clusterinfo.StatusError](err)
+	return err == nil || (answered && status.Text == "WRITE_FAILED" && h.is(&h.full))
 }
 
 // reconnect runs a client until it succeeds or the process ends.
