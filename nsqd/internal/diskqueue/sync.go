@@ -129,7 +129,7 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	if positions { // q.full is a request to free space, which only a round that writes the positions can serve
 		q.full = false
 	}
-	urgency := q.urgencyLocked(b, full) // how soon a log must commit the positions
+	urgency := q.urgencyLocked(b, full || files.created) // how soon a log must commit the positions
 	q.mu.Unlock()
 
 	var errSync error
@@ -186,17 +186,18 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	return errors.Join(errSync, errMeta)
 }
 
-// urgencyLocked returns how soon a log must commit the positions that the round of b writes. full means that a full
-// disk has made the queue request free space. Without a log, the result has no effect.
+// urgencyLocked returns how soon a log must commit the positions that the round of b writes. urgent means that a full
+// disk has made the queue request free space, or that a segment is new; see needsPositionsEarlyLocked. Without a log,
+// the result has no effect.
 //
 // With datadir.Soon, the log waits briefly for a commit that the positions can share, and updates the meta file later.
-func (q *Queue) urgencyLocked(b *batch, full bool) datadir.Urgency {
+func (q *Queue) urgencyLocked(b *batch, urgent bool) datadir.Urgency {
 	if !b.periodic { // only a round of the timer can afford the delay
 		return datadir.Now
 	}
 	// The meta file must be current before a segment is removed. A request for free space, because of a full disk or
 	// from Options.Budget, may remove segments too.
-	if full || q.freeing || q.hasConsumedSegmentLocked() {
+	if urgent || q.freeing || q.hasConsumedSegmentLocked() {
 		return datadir.Now
 	}
 	return datadir.Soon
