@@ -33,6 +33,43 @@ func ReadFile(fsys FS, path string) ([]byte, error) {
 	return content.Bytes(), err
 }
 
+// salvage is ReadFile for content whose format detects zeros. It also returns zeros for each page with a bad sector,
+// and reports whether there is one. For probe, see IsBadSector.
+func salvage(fsys FS, path, probe string) (content []byte, bad bool, err error) {
+	content, err = ReadFile(fsys, path)
+	if !errors.Is(err, syscall.EIO) {
+		return content, false, err
+	}
+	f, err := fsys.OpenFile(path, os.O_RDONLY)
+	if err != nil {
+		return nil, false, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, false, err
+	}
+
+	const pageSize, maxStrikes = 4 << 10, 3 // a transient error must not lose a page
+	content = make([]byte, info.Size())
+	for offset, strikes := 0, 0; offset < len(content); {
+		page := content[offset:min(offset+pageSize, len(content))]
+		if _, err := fsutil.ZeroLost(f).ReadAt(page, int64(offset)); err != nil {
+			if !IsBadSector(fsys, err, probe) {
+				return nil, false, err
+			}
+			strikes++
+			if strikes < maxStrikes {
+				continue
+			}
+			clear(page)
+			bad = true
+		}
+		offset, strikes = offset+pageSize, 0
+	}
+	return content, bad, nil
+}
+
 // WriteFile creates or overwrites a file without syncing it.
 func WriteFile(fsys FS, path string, content []byte) error {
 	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC)

@@ -31,19 +31,22 @@ func RemoveIfExists(fsys FS, path string) error {
 	return nil
 }
 
-// ReadLog returns the durable contents of the two files of a log in dir. A missing file is empty.
-func ReadLog(fsys FS, dir string, names [2]string) (contents [2][]byte, err error) {
+// ReadLog returns the durable contents of the two files of a log in dir. A missing file is empty. badSector
+// means that an unreadable page was replaced with zeros.
+func ReadLog(fsys FS, dir string, names [2]string) (contents [2][]byte, badSector bool, err error) {
 	for i, name := range names {
 		// The page cache may have a generation whose fsync has failed. A log that continued that one would overwrite
 		// the last durable generation.
 		path := filepath.Join(dir, name)
 		SyncAndEvict(fsys, path) // a failure loses no completed commit
 
-		if contents[i], err = ReadFile(fsys, path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return contents, err
+		content, bad, err := salvage(fsys, path, filepath.Join(dir, "nsqd.probe.0.tmp"))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return contents, false, err
 		}
+		contents[i], badSector = content, badSector || bad
 	}
-	return contents, nil
+	return contents, badSector, nil
 }
 
 // Store gives a file the content, or removes it if that is nil. The caller must sync the directory.

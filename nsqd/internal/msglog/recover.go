@@ -78,11 +78,13 @@ func (r *Recovery) Relocate(places map[string]Position, count func([]byte) int) 
 
 // Recover reads the log in dir. It changes no file, and needs no disk space.
 func Recover(fsys datadir.FS, dir string) (Recovery, error) {
-	files, err := datadir.ReadLog(fsys, dir, FileNames)
+	files, badSector, err := datadir.ReadLog(fsys, dir, FileNames)
 	if err != nil {
 		return Recovery{}, err
 	}
-	return parse(files), nil
+	r := parse(files)
+	r.Damaged = r.Damaged || badSector // it may hide the last commit
+	return r, nil
 }
 
 // A block is an intact block at its position in a generation.

@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
+	"syscall"
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/varint"
@@ -130,7 +132,10 @@ func hasFrameAfter(b []byte, h header) bool {
 
 // readPlan reads the log in dir. A missing log gives an empty plan.
 func readPlan(fsys datadir.FS, dir string) (plan, error) {
-	stored, err := datadir.ReadLog(fsys, dir, FileNames)
+	stored, badSector, err := datadir.ReadLog(fsys, dir, FileNames)
+	if badSector { // it may hide the last commit, whose writes the plan would then cut off
+		err = &fs.PathError{Op: "read the redo log in", Path: dir, Err: syscall.EIO}
+	}
 	if err != nil {
 		return plan{}, err
 	}

@@ -118,9 +118,9 @@ func (d *Directory) recoverLog(dir string, topics []SavedTopic) (r msglog.Recove
 	case r.Damaged, claimed && !r.Found():
 		d.log.Error("the message log is damaged or missing; queuing the messages in its intact parts, which may repeat some; " +
 			"the others are lost unless a replica has them; copies of its files get the suffix .bad")
-		for _, name := range msglog.FileNames {
-			content, _ := datadir.ReadFile(d.base, d.Path(name)) // the copy of a missing file is empty
-			if bad := d.Path(name + ".bad"); datadir.WriteFile(d.base, bad, content) != nil {
+		contents, _, _ := datadir.ReadLog(d.base, dir, msglog.FileNames) // the copy of a missing file is empty
+		for i, name := range msglog.FileNames {
+			if bad := d.Path(name + ".bad"); datadir.WriteFile(d.base, bad, contents[i]) != nil {
 				d.base.Truncate(bad, 0) // an empty file needs no space, and still reports the damage
 			}
 		}
