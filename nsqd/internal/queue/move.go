@@ -301,6 +301,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 	for i, b := range bodies {
 		copy(s.Reserve(len(b), len(bodies)-i-1), b)
 	}
+	s.trim()
 	origins := d.origins[:min(len(d.origins), len(bodies))]
 	request := diskspace.Request{Size: diskSize(s.chunks) + origin.Size(origins), Slots: diskspace.StraightToDisk}
 	claim, err := diskspace.Admit(t.env.reserve, destinations{t, channels}, request)

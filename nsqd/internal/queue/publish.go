@@ -77,6 +77,9 @@ type Pending struct {
 // topic has several channels: some of them may then have the messages.
 func (t *Topic) Store(b *Batch, delay time.Duration) (Pending, error) {
 	t.env.pressure.allocated(b.count, b.size)
+	if options.SyncsPublishes(t.env.opts) {
+		b.trim()
+	}
 
 	channels, receipt, err := t.admitAndStore(b, delay)
 	if err != nil {

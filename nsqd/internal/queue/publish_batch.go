@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"io"
 	"sync"
@@ -70,6 +71,16 @@ func (b *Batch) Read(r *bufio.Reader, n, others int) error {
 	b.count++
 	b.size += int64(n)
 	return nil
+}
+
+// trim moves the chunks that leave much of their buffer empty to smaller ones. Reserve only estimates the size, and
+// the budget of a message log does not count the unused capacity that it would retain.
+func (b *Batch) trim() {
+	for i, p := range b.chunks {
+		if cap(p.frames)-len(p.frames) > len(p.frames)/4 {
+			b.chunks[i].frames = bytes.Clone(p.frames)
+		}
+	}
 }
 
 // assignIDs assigns the messages their publish time, and the IDs that g reserved from number on.
