@@ -38,7 +38,7 @@ type host struct {
 	// stopping is the start of a graceful stop, until the next process serves. Otherwise it is nil.
 	stopping atomic.Pointer[time.Time]
 
-	compacted atomic.Pointer[time.Time] // the end of the last compaction; may be nil
+	started, compacted atomic.Pointer[time.Time] // the last start, and the end of the last compaction; may be nil
 
 	stored, committed horizon  // a crash and a power failure undo no earlier response
 	observed          *process // belongs to observeHorizons

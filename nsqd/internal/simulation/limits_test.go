@@ -42,6 +42,7 @@ const (
 	deferred    limit = "deferred publish"
 	beforeGap   limit = "read ahead of a parked or removed message"
 	compacted   limit = "read ahead of a compaction's rewrite before a restart"
+	overtaken   limit = "overtaken by a shutdown's rewrite under a policy, before another restart"
 	relocated   limit = "moved, prioritized or failed over"
 	unexpired   limit = "expired before a policy raised max-age"
 	bypassed    limit = "topic backlog bypassed for a size limit, disk space or a delivery hold"
@@ -92,6 +93,7 @@ var documented = map[limit]struct{ page, heading string }{
 	deferred:       {designPage, "Order"},
 	beforeGap:      {designPage, "Order"},
 	compacted:      {designPage, "Order"},
+	overtaken:      {designPage, "Order"},
 	relocated:      {designPage, "Order"},
 	unexpired:      {designPage, "Order"},
 	bypassed:       {designPage, "Order"},

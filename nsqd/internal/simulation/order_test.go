@@ -136,11 +136,22 @@ func (l *ledger) noteChanged(h *host, changed channel) {
 	l.exemptFromOrder(beforeGap, func(m *message, c channel) bool { return m.origin == h && c == changed })
 }
 
-// noteRestart records that the host starts nsqd. Only a message from before the last compaction can precede a rewrite.
+// noteRestart records that the host starts nsqd. Only a message from before a compaction or a shutdown can precede its
+// rewrites.
 func (l *ledger) noteRestart(h *host) {
+	if at := h.started.Swap(new(time.Now())); at != nil {
+		l.exemptFromOrder(overtaken, func(m *message, c channel) bool {
+			return m.origin == h && m.published.Before(*at) && h.w.sortsByAge(c)
+		})
+	}
 	if at := h.compacted.Load(); at != nil {
 		l.exemptFromOrder(compacted, func(m *message, _ channel) bool { return m.origin == h && !m.published.After(*at) })
 	}
+}
+
+// sortsByAge reports whether the channel may have a policy that looks for its oldest messages.
+func (w *world) sortsByAge(c channel) bool {
+	return w.production() || (c.topic == ordersA.topic && (w.MaxAttempts || w.MaxAge)) || (c == eventsA && w.DropOldest)
 }
 
 // noteMaxAgeRaised records that orders/a is about to get a longer max-age. Its pending dead letters then return to the
