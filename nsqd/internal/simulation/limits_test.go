@@ -42,7 +42,7 @@ const (
 	deferred    limit = "deferred publish"
 	beforeGap   limit = "read ahead of a parked or removed message"
 	compacted   limit = "read ahead of a compaction's rewrite before a restart"
-	overtaken   limit = "overtaken by a shutdown's rewrite under a policy, before another restart"
+	overtaken   limit = "overtaken by a rewrite under a policy, before a restart"
 	relocated   limit = "moved, prioritized or failed over"
 	unexpired   limit = "expired before a policy raised max-age"
 	bypassed    limit = "topic backlog bypassed for a size limit, disk space or a delivery hold"

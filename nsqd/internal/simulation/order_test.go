@@ -136,8 +136,8 @@ func (l *ledger) noteChanged(h *host, changed channel) {
 	l.exemptFromOrder(beforeGap, func(m *message, c channel) bool { return m.origin == h && c == changed })
 }
 
-// noteRestart records that the host starts nsqd. Only a message from before a compaction or a shutdown can precede its
-// rewrites.
+// noteRestart records that the host starts nsqd. A policy sorts the head of a channel at a start, so it affects the
+// messages from before the previous one. Only a message from before the last compaction can precede its rewrites.
 func (l *ledger) noteRestart(h *host) {
 	if at := h.started.Swap(new(time.Now())); at != nil {
 		l.exemptFromOrder(overtaken, func(m *message, c channel) bool {
