@@ -266,6 +266,10 @@ func (h *host) faultOf(c simdisk.Condition) fault {
 
 func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 	return func(w *world, h *host, rng *rand.Rand) bool {
+		failsFsyncs := c != simdisk.Slow && c != simdisk.Hanging
+		if failsFsyncs && !w.awaitSyncedCopies() {
+			return false
+		}
 		if !h.set(&h.diskFault, true) {
 			return false
 		}
@@ -274,7 +278,7 @@ func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 		d := h.currentDisk()
 		w.disturb()
 		d.SetCondition(c)
-		if c != simdisk.Slow && c != simdisk.Hanging {
+		if failsFsyncs {
 			h.set(&h.failedDisk, true)
 		}
 		if c == simdisk.Unreadable {
@@ -284,6 +288,15 @@ func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 		d.SetCondition(simdisk.Working)
 		return true
 	}
+}
+
+// awaitSyncedCopies waits until the replicas have synced the messages that a recent data loss has left only to them. A
+// failed fsync would destroy those, and replication covers one failure at a time. It returns false if the faults end.
+func (w *world) awaitSyncedCopies() bool {
+	w.mu.Lock()
+	wait := time.Until(w.dataLoss.Add(syncTimeout))
+	w.mu.Unlock()
+	return w.SyncEvery == 1 || wait <= 0 || ctxtime.Sleep(w.faulty, wait)
 }
 
 // loseWriteback fails the kernel's own writes of some or all unsynced pages, and soon evicts those pages.
