@@ -281,6 +281,9 @@ func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 		if failsFsyncs {
 			h.set(&h.failedDisk, true)
 		}
+		if failsFsyncs && w.SyncEvery > 1 {
+			h.lostCopies.Store(new(time.Now()))
+		}
 		if c == simdisk.Unreadable {
 			h.set(&h.failedReads, true)
 		}
@@ -413,7 +416,8 @@ func (w *world) resetConnections(h *host, _ *rand.Rand) bool {
 
 // beginDataLoss reports whether a fault may destroy data on the host's disk now, and records that it does.
 func (w *world) beginDataLoss(h *host, f fault, what string) bool {
-	if !h.replicates || h.is(&h.retired) || !w.ledger.beginDataLoss(h) {
+	unrepaired := slices.ContainsFunc(w.hosts, func(other *host) bool { return other != h && other.lostCopies.Load() != nil })
+	if !h.replicates || h.is(&h.retired) || unrepaired || !w.ledger.beginDataLoss(h) {
 		return false
 	}
 	h.faultUntilRepaired(f)
