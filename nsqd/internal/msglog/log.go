@@ -90,8 +90,9 @@ type Log struct {
 	trimming   bool          // each round begins a generation in a shortened file; see trim
 	group      group
 
-	ticks int64       // the calls of tick
-	timer *time.Timer // runs tick; nil while no stream has a run
+	ticks     int64       // the calls of tick
+	calmTicks int64       // those since the runs were last large
+	timer     *time.Timer // runs tick; nil while no stream has a run
 }
 
 // changed lists what has changed since the last round began.

@@ -190,20 +190,28 @@ func TestMemoryAndFilesStayBounded(t *testing.T) {
 	r.wantAfterPowerFailure("a", want)
 }
 
-func TestIdleLogGivesBackTheSpaceOfABacklog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const size = 4 << 20
-		r, text := newRig(t, 1, size), strings.Repeat("l", size)
-		r.must(r.commit("a", text))
-		time.Sleep(10 * r.log.config.MaxAge)
-		for _, name := range FileNames {
-			if n := r.disk.Files()[name]; n > size/2+maxGrowth {
-				t.Errorf("%s has %d bytes", name, n)
+func TestLogGivesBackTheSpaceOfABacklog(t *testing.T) {
+	for _, trickle := range []string{"", "t"} {
+		synctest.Test(t, func(t *testing.T) {
+			const size = 4 << 20
+			r, text := newRig(t, 1, size), strings.Repeat("l", size)
+			r.must(r.commit("a", text))
+			for range 50 {
+				if trickle != "" {
+					r.must(r.commit("a", trickle))
+					text += trickle
+				}
+				time.Sleep(r.log.config.MaxAge / 5)
 			}
-		}
-		r.must(r.commit("a", "more"))
-		r.wantAfterPowerFailure("a", text+"more")
-	})
+			for _, name := range FileNames {
+				if n := r.disk.Files()[name]; n > size/2+maxGrowth {
+					t.Errorf("with the trickle %q, %s has %d bytes", trickle, name, n)
+				}
+			}
+			r.must(r.commit("a", "more"))
+			r.wantAfterPowerFailure("a", text+"more")
+		})
+	}
 }
 
 func TestFailedCommitRefusesAppendsAndIsRepeated(t *testing.T) {

@@ -11,6 +11,9 @@ import (
 // urgentSpills is the number of streams that are spilled at a time when appends are about to wait.
 const urgentSpills = 16
 
+// trimTicks is the number of ticks for which the runs must be small before the log gives back their space.
+const trimTicks = 4
+
 // Spill commits the appends of the stream, and then stores those that precede the call and are not released.
 func (s *Stream) Spill() error {
 	l := s.log
@@ -126,15 +129,20 @@ func (l *Log) spillsNeeded() int {
 }
 
 // tick runs twice per Config.MaxAge while there are runs, and asks for the spills of the old ones. The log then stays
-// small, and programs that ignore it find most of a backlog. The last call trims the log's files.
+// small, and programs that ignore it find most of a backlog. It trims the log's files once the runs have
+// stayed small, or are gone.
 func (l *Log) tick() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ticks++
+	l.calmTicks++
+	if l.live > l.config.Size/16 {
+		l.calmTicks = 0
+	}
+	if !l.closed && (l.live == 0 || l.calmTicks == trimTicks) {
+		l.config.Work.Syncs.GoOnce(&l.awaitsTrim, l.trim)
+	}
 	if l.closed || l.live == 0 {
-		if !l.closed {
-			l.config.Work.Syncs.GoOnce(&l.awaitsTrim, l.trim)
-		}
 		l.timer = nil
 		return
 	}
