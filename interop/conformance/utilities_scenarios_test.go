@@ -102,7 +102,9 @@ func TestTailExitsGracefully(t *testing.T) {
 		if _, err := r.Read(make([]byte, 10)); err != nil {
 			t.Fatal(err)
 		}
+		syscall.ForkLock.RLock() // another test's child would keep the pipe open until its exec
 		r.Close()
+		syscall.ForkLock.RUnlock()
 		d.Publish("orders", "not read")
 		u.WantExit(0)
 		harness.Eventually(t, harness.PropagationTimeout, "the unread message is requeued", d.Channel("orders", "c", "at depth 1", func(c harness.ChannelState) bool { return c.Depth == 1 }))
