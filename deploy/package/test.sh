@@ -242,7 +242,7 @@ done
 on nsq1 'nsqctl topic empty greetings --yes' >/dev/null 2>&1
 while read -r command; do
     on nsq1 "$command" >"$work/log" 2>&1 || die "$command: $(cat "$work/log")"
-done < <(grep -oh '`nsqctl [^`]*`' docs/getting-started/installation.md docs/operations/upgrades.md docs/reference/version-notes.md docs/operations/cluster-operations.md docs/getting-started/migration.md | tr -d '`' | sort -u)
+done < <(grep -oh '`nsqctl [^`]*`' docs/getting-started/installation.md docs/operations/upgrades.md docs/operations/cluster-operations.md docs/getting-started/migration.md | tr -d '`' | sort -u)
 restore="nsqctl cluster restore /root/registry.backup --yes"
 [[ $(on nsq1 "$restore 2>&1 || true") == *--other-cluster* ]] || die "restoring a backup from before the recovery does not ask for --other-cluster"
 on nsq1 "$restore --other-cluster" >/dev/null 2>&1 || die "the backup from before the recovery is not restored"
@@ -290,7 +290,7 @@ on nsq1 'nsqctl cluster wait --members=3' >/dev/null || die "the member does not
 for page in docs/operations/upgrades.md docs/operations/cluster-operations.md docs/getting-started/migration.md; do
     while IFS= read -r section; do
         [[ $section != "Host failure" ]] || continue # TestLostHostIsReplacedOrRemoved takes its steps
-        [[ $section == "Version notes" || $section == "Differences from upstream NSQ" || $followed == *"$page: $section"$'\n'* ]] || die "no test runs $page: $section"
+        [[ $section == "Differences from upstream NSQ" || $followed == *"$page: $section"$'\n'* ]] || die "no test runs $page: $section"
     done < <(sed -n 's/^## //p' "$page")
 done
 say "all checks passed"
