@@ -145,6 +145,10 @@ type ClientStats struct {
 	TopologyZone    string `json:"topology_zone"`
 	TopologyRegion  string `json:"topology_region"`
 
+	// As in stats.Client. Both are nil for upstream nsqd and for nsqraft before 0.13.0.
+	FinishRate     *float64 `json:"finish_rate,omitempty"`
+	OldestInFlight *float64 `json:"oldest_in_flight_seconds,omitempty"`
+
 	PubCounts []PubCount `json:"pub_counts,omitempty"` // of a producer
 
 	TLS                           bool   `json:"tls"`

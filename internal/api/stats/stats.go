@@ -132,6 +132,12 @@ type Client struct {
 	TopologyZone    string `json:"topology_zone"`
 	TopologyRegion  string `json:"topology_region"`
 
+	// FinishRate is the finishes per second in the last 10 to 20 seconds. OldestInFlight is the seconds since the
+	// earliest outstanding delivery, or 0. Both are nil in Stats.Producers. OldestInFlight can also be nil if
+	// other consumers have more than 32,768 older messages in flight.
+	FinishRate     *float64 `json:"finish_rate,omitempty"`
+	OldestInFlight *float64 `json:"oldest_in_flight_seconds,omitempty"`
+
 	PubCounts []PubCount `json:"pub_counts,omitempty"`
 
 	TLS                           bool   `json:"tls"`

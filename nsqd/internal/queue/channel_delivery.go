@@ -311,6 +311,7 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 	now := c.env.clock()
 	meter := c.meterAtLocked(now, 0)
 	limited := c.backlog.limitsAttemptsLocked()
+	co.sampleFinishes(now)
 
 	for _, id := range ids {
 		m, err := c.inFlightLocked(co, id)
@@ -381,6 +382,7 @@ func (c *Channel) touch(co *Consumer, id MessageID, max time.Duration) error {
 	if err != nil {
 		return err
 	}
+	c.noteTouchLocked(m)
 	c.flights.remove(m)
 	c.backlog.detachLocked(m)
 	m.due = min(c.env.clock()+co.timeout, m.sent+int64(max))

@@ -92,6 +92,8 @@ type Consumer struct {
 	delivered, finished, requeued uint64
 	lastFinish                    int64 // by queueEnv.clock; 0 for never
 	timeliness                    timeliness
+	finishes                      finishSamples
+	touched                       []touchedDelivery // oldest first; some may have ended
 }
 
 // SetReady sets how many messages the consumer may have in flight.

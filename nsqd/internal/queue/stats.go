@@ -145,12 +145,7 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 		}
 	}
 	if f.Clients {
-		result.Clients = make([]stats.Client, 0, len(c.consumers))
-		for _, co := range c.consumers {
-			client := co.describe()
-			co.countLocked(&client, c.env.started)
-			result.Clients = append(result.Clients, client)
-		}
+		result.Clients = c.consumerStatsLocked()
 	}
 	return result
 }
