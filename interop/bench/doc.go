@@ -16,9 +16,11 @@
 //
 // In a comparison, the two sides run alternately several times, on the same machine and within
 // the same minute. A ratio is the median of the ratios of those runs, and its range shows how
-// noisy the machine was. All daemons write their default logs to files. Unless a row states
-// otherwise, both nsqds run with upstream's default of --sync-every, and nsqraft's registry has three
-// members that sync their Raft logs to disk.
+// noisy the machine was. The results beside a ratio are those of its median round.
+//
+// All daemons write their default logs to files. Unless a row states otherwise, both nsqds run with
+// upstream's default of --sync-every, and nsqraft's registry has three members that sync their
+// Raft logs to disk.
 //
 // Every measurement is a trial. With -baseline, a trial runs the earlier release as a further
 // side, and compares each of its figures. A trial that fails does not affect the others.

@@ -67,9 +67,10 @@ func (d duel) row(measured [2]rates) row {
 	if show == nil {
 		show = rates.String
 	}
-	ratio := measured[0].over(measured[1])
+	ratio := ratioOf(measured[0], measured[1], d.smaller)
+	ours, theirs := ratio.inMedianRound(measured[0]), ratio.inMedianRound(measured[1])
 	peer, _, _ := strings.Cut(d.sides[1].name, "-")
-	r := row{What: d.what, Ours: show(measured[0]), Peer: peer + " " + show(measured[1]), Ratio: ratio.ratioText(), Note: d.note}
+	r := row{What: d.what, Ours: show(ours), Peer: peer + " " + show(theirs), Ratio: ratio.String(), Note: d.note}
 	r.Worse, r.Cost = worse(ratio.median(), d.smaller), d.sides[1].overhead
 	switch {
 	case d.limit > 0:

@@ -81,7 +81,8 @@ func (m metric) row(ours, upstream rates) row {
 		r.Worse = r.Ours != m.show(upstream) && worse(ours.median()/upstream.median(), m.smaller)
 		return r
 	}
-	ratios := ours.over(upstream)
-	r.Ratio, r.Worse = ratios.ratioText(), worse(ratios.median(), m.smaller)
+	ratio := ratioOf(ours, upstream, m.smaller)
+	r.Ours, r.Peer = m.show(ratio.inMedianRound(ours)), upstreamLabel+m.show(ratio.inMedianRound(upstream))
+	r.Ratio, r.Worse = ratio.String(), worse(ratio.median(), m.smaller)
 	return r
 }

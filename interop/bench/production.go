@@ -163,24 +163,19 @@ func (c productionCase) rows(group string, o outcome, peers []side) []row {
 	return peerRows(group, productionFigures, map[string]float64{productionFigures[0].what: c.goal}, o, peers)
 }
 
-// peerRows compares each figure with the peer whose median is the best. goals holds the worst acceptable
+// peerRows compares each figure with the best peer of each round. goals holds the worst acceptable
 // ratios, by the name of the figure. They yield a verdict only if all peers were measured.
 func peerRows(group string, figures []figure, goals map[string]float64, o outcome, peers []side) (rows []row) {
 	for n, f := range figures {
-		var best rates
-		var results []string
-		for i, s := range peers {
-			theirs := o.peers[i][n]
-			results = append(results, s.name+" "+f.show(theirs))
-			if best == nil || (theirs.median() < best.median()) == f.smaller {
-				best = theirs
+		r := row{Group: group, What: f.what, Ours: f.show(o.ours[n])}
+		if len(peers) > 0 {
+			ratio := ratioOf(o.ours[n], o.bestOfPeers(n, f.smaller), f.smaller)
+			var results []string
+			for i, s := range peers {
+				results = append(results, s.name+" "+f.show(ratio.inMedianRound(o.peers[i][n])))
 			}
-		}
-
-		r := row{Group: group, What: f.what, Ours: f.show(o.ours[n]), Peer: strings.Join(results, "; ")}
-		if best != nil {
-			ratio := o.ours[n].over(best)
-			r.Ratio, r.Worse = ratio.ratioText(), worse(ratio.median(), f.smaller)
+			r.Ours, r.Peer = f.show(ratio.inMedianRound(o.ours[n])), strings.Join(results, "; ")
+			r.Ratio, r.Worse = ratio.String(), worse(ratio.median(), f.smaller)
 			if goal, ok := goals[f.what]; ok && len(peers) == len(allPeers) {
 				r.Goal, r.Verdict = f.ratioVerdict(ratio.median(), goal)
 			}
@@ -188,6 +183,19 @@ func peerRows(group string, figures []figure, goals map[string]float64, o outcom
 		rows = append(rows, r)
 	}
 	return rows
+}
+
+// bestOfPeers returns the peers' best result of figure n in each round. o must have a peer.
+func (o outcome) bestOfPeers(n int, smaller bool) rates {
+	best := slices.Clone(o.peers[0][n])
+	for _, peer := range o.peers[1:] {
+		for round, result := range peer[n] {
+			if (result < best[round]) == smaller {
+				best[round] = result
+			}
+		}
+	}
+	return best
 }
 
 // ratioVerdict returns the Goal and the Verdict of a row.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -180,7 +181,7 @@ func (r *report) markdown() string {
 	fmt.Fprintf(&b, "# Benchmark results, %s\n\n", r.Begun.Format("2006-01-02 15:04 UTC"))
 	fmt.Fprintf(&b, "%s. %s. Load average during the run: %s.\n\n", r.Machine, r.Sync, strings.Join(r.Load, " "))
 	if len(r.Rows) > 0 {
-		b.WriteString("A ratio is nsqraft's result divided by the comparison. It is the median of several runs, followed by the range. **Worse** marks a result that is more than 10 % behind a peer, and *Cost* one whose comparison does less work.\n\n")
+		b.WriteString("A ratio is nsqraft's result divided by the comparison. It is the median of several rounds, followed by the range. The results beside it are those of that round. **Worse** marks a result that is more than 10 % behind a peer, and *Cost* one whose comparison does less work.\n\n")
 		b.WriteString("| Case | nsqraft | Comparison | Ratio | Goal | Result | Note |\n|---|---|---|---|---|---|---|\n")
 	}
 	for _, row := range r.Rows {
@@ -289,8 +290,32 @@ func (r rates) over(peer rates) rates {
 	return ratios
 }
 
-// ratioText renders ratios as their median and range.
-func (r rates) ratioText() string {
+// A ratio compares two sides round by round.
+type ratio struct {
+	rounds rates // the ratio of each round
+	middle int   // the round with the median ratio
+}
+
+// ratioOf divides ours by peer. If the number of rounds is even, the median round is the one of the two in the
+// middle that is less favourable to ours. smaller states that the smaller result is the better one.
+func ratioOf(ours, peer rates, smaller bool) ratio {
+	rounds := ours.over(peer)
+	middle := (len(rounds) - 1) / 2
+	if smaller {
+		middle = len(rounds) / 2
+	}
+	median := slices.Sorted(slices.Values(rounds))[middle]
+	return ratio{rounds, slices.IndexFunc(rounds, func(r float64) bool { return cmp.Compare(r, median) == 0 })}
+}
+
+func (r ratio) median() float64 { return r.rounds[r.middle] }
+
+// inMedianRound returns the result of one side in the median round. The sides' own medians can come from
+// different rounds, so their quotient could contradict the ratio. A side with a single run counts for all rounds.
+func (r ratio) inMedianRound(side rates) rates { return rates{side[min(r.middle, len(side)-1)]} }
+
+// String renders the median and the range.
+func (r ratio) String() string {
 	digits := 2
 	switch m := r.median(); {
 	case m >= 20:
@@ -298,10 +323,10 @@ func (r rates) ratioText() string {
 	case m < .05:
 		digits = 4
 	}
-	if len(r) == 1 {
-		return fmt.Sprintf("%.*f", digits, r[0])
+	if len(r.rounds) == 1 {
+		return fmt.Sprintf("%.*f", digits, r.median())
 	}
-	return fmt.Sprintf("%.*f (%.*f to %.*f)", digits, r.median(), digits, slices.Min(r), digits, slices.Max(r))
+	return fmt.Sprintf("%.*f (%.*f to %.*f)", digits, r.median(), digits, slices.Min(r.rounds), digits, slices.Max(r.rounds))
 }
 
 // count renders a non-negative number with thousands separators.

@@ -24,7 +24,7 @@ func TestWorkloadTableComparesEachConfiguration(t *testing.T) {
 	const want = `| nsqraft / upstream (ratio) | a | b |
 |---|---|---|
 | Timeouts | 3 / 0 (**Worse**) | 0 / 0 |
-| Disk | 0.0 MiB / 0.0 MiB | 3.0 MiB / 1.0 MiB (**Worse**: 3.00) |
+| Disk | 0.0 MiB / 0.0 MiB | 4.0 MiB / 1.0 MiB (**Worse**: 4.00) |
 `
 	got := workloadTable(rows)
 	if got != want {

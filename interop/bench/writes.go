@@ -330,14 +330,14 @@ func measureStorm(b *bench) error {
 	if !ok {
 		return nil
 	}
+	ratio := ratioOf(o.ours[0], o.peers[0][0], true)
 	text := func(m []rates) string {
-		return fmt.Sprintf("%.0f late, slowest %s; all listed after %s", m[2].sum(), milliseconds(rates{slices.Max(m[1])}), milliseconds(m[0]))
+		return fmt.Sprintf("%.0f late, slowest %s; all listed after %s", m[2].sum(), milliseconds(rates{slices.Max(m[1])}), milliseconds(ratio.inMedianRound(m[0])))
 	}
-	ratio := o.ours[0].median() / o.peers[0][0].median()
 	b.report.add(row{
 		Group: "storm", What: fmt.Sprintf("%s, %s; a command is late after 1 s", what, counted(len(o.ours[0]), "run")),
 		Ours: text(o.ours), Peer: "three upstream nsqlookupds, each with a third of the nsqds: " + text(o.peers[0]),
-		Ratio: fmt.Sprintf("%.2f (time until all are listed)", ratio), Worse: worse(ratio, true),
+		Ratio: fmt.Sprintf("%.2f (time until all are listed)", ratio.median()), Worse: worse(ratio.median(), true),
 		Goal: "no late command", Verdict: verdict(o.ours[2].sum() == 0),
 		Note: "after a late command, an upstream nsqd disconnects and reconnects up to 30 s later; the simulated nsqds retry immediately",
 	})
