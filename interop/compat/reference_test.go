@@ -53,6 +53,7 @@ func TestReference(t *testing.T) {
 		documented := documentedRoutes(t)
 		released := strings.Split(strings.TrimSpace(fileText(t, "testdata/surface/routes.txt")), "\n")
 		served := s.routes(t, slices.Concat(documented, released, sharedPaths(t)))
+		served = slices.DeleteFunc(served, isPageOrProfile)
 		slices.Sort(served)
 		if diff := cmp.Diff(documented, slices.Compact(served)); diff != "" {
 			t.Errorf("update the tables of %s/http-api.md\n-documented +served:\n%s", referenceDir, diff)
@@ -67,6 +68,17 @@ func fileText(t *testing.T, path string) string {
 		t.Fatal(err)
 	}
 	return string(text)
+}
+
+// isPageOrProfile reports whether a route, as "program METHOD path", belongs to nsqadmin's web interface or to Go's
+// profiler. The manual does not list those routes.
+func isPageOrProfile(route string) bool {
+	fields := strings.Fields(route)
+	program, path := fields[0], fields[2]
+	if program != "nsqadmin" {
+		return strings.HasPrefix(path, "/debug/pprof")
+	}
+	return !strings.HasPrefix(path, "/api/") && !slices.Contains([]string{"/config/{opt}", "/ping", "/livez", "/readyz", "/metrics"}, path)
 }
 
 // documentedRoutes returns the routes in the first column of the tables of http-api.md,
