@@ -32,4 +32,13 @@
 // -count=1 is needed because the test cache does not notice that a started binary has changed.
 // -against=stock checks the tests themselves: three upstream nsqlookupds share nothing, so every
 // test of replication or restarts must fail.
+//
+// A test calls t.Parallel, unless it makes a timing claim and therefore belongs in the package timing.
+// Save a failing sequence of the package compare in its testdata as a regression test.
+//
+// Test a change to stops or drains with a consumer that publishes its results, such as startWorker in the
+// package production. Separate publishers and consumers do not reveal lost results.
+//
+// The Python clients use a stand-in for pynsq. To run the real library, set NSQRAFT_PYNSQ to the directory
+// that contains its module nsq.
 package interop

@@ -22,7 +22,8 @@ import (
 
 // Go programs read the time through the vDSO, a small library that the kernel maps into each
 // process. Its pages are copy-on-write, so patching it changes the time of one process without
-// affecting any other.
+// affecting any other. Linux has no namespace for the wall clock, and preloaded libraries such as
+// faketime do not affect static binaries.
 
 // clockMissing returns the reason why a process's clock cannot be changed, or "".
 func clockMissing() string {
