@@ -16,7 +16,8 @@
 //	2    safe, but a time bound was missed or requests timed out
 //	3    inconclusive: a drill was not completed, a fault had no effect, there was too
 //	     little evidence, a checker timed out, or the run itself failed
-//	4    no drill was run: invalid usage, or the cluster did not become ready
+//	4    no drill was run: invalid usage, or the cluster or the workload failed before
+//	     the first fault
 //	130  interrupted by SIGINT, SIGTERM or SIGHUP: faults are undone, and the report covers
 //	     the run so far; a second SIGINT or SIGTERM makes nsqdrill exit immediately, unless
 //	     it is cleaning up a running cluster
@@ -25,6 +26,7 @@ package main
 import (
 	"context"
 	"io"
+	"os"
 
 	"nsqraft/internal/cli/command"
 )
@@ -37,11 +39,12 @@ const (
 )
 
 func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writer) int {
-	return (&program{stdout: stdout, stderr: stderr}).run(ctx, args)
+	return (&program{stdout: stdout, stderr: stderr, wrapper: os.Getenv(wrapperVariable)}).run(ctx, args)
 }
 
 // run executes the command in args, and returns the exit code.
 func (p *program) run(ctx context.Context, args []string) int {
+	p.args = args
 	root := newRootCommand(p)
 	root.SetArgs(args)
 	root.SetOut(p.stdout)

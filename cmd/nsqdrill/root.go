@@ -26,6 +26,8 @@ type program struct {
 	stdout, stderr io.Writer
 	code           int           // exit code of the verdict
 	minTimeout     time.Duration // see env.Node.Limit
+	args           []string      // the command line, without the program's name
+	wrapper        string        // the value of wrapperVariable
 }
 
 func (p *program) say(text string) {

@@ -10,18 +10,15 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
 	"nsqraft/internal/drill"
 	"nsqraft/internal/drill/env"
 	"nsqraft/internal/drill/history"
 	"nsqraft/internal/drill/report"
-	"nsqraft/internal/escape"
 	"nsqraft/internal/version"
 )
 
@@ -108,7 +105,10 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *runFlags) er
 			return err
 		}
 	}
-	t.command = t.repeatCommand(cmd)
+	t.command, err = p.repeatCommand(t.opts.Seed)
+	if err != nil {
+		return err
+	}
 
 	previous := report.ReadPrevious(t.out)
 	kept, err := clearOutput(t.out, previous)
@@ -348,21 +348,3 @@ func (t *runFlags) check() error {
 
 // maxTimeScale keeps the scaled PING interval longer than an upstream nsqd's 1 s timeout.
 const maxTimeScale = 10
-
-// repeatCommand returns a command line that repeats the same plan.
-func (t *runFlags) repeatCommand(cmd *cobra.Command) string {
-	words := append([]string{"nsqdrill", "run"}, t.opts.Drills...)
-	cmd.Flags().Visit(func(f *pflag.Flag) {
-		values := []string{f.Value.String()}
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			values = list.GetSlice()
-		}
-		for _, v := range values {
-			// The token is a secret and must not appear in the report.
-			if f.Name != "seed" && f.Name != "out" && f.Name != "lookupd-token" {
-				words = append(words, escape.ShellWord("--"+f.Name+"="+v))
-			}
-		}
-	})
-	return strings.Join(append(words, fmt.Sprintf("--seed=%d", t.opts.Seed)), " ")
-}

@@ -24,6 +24,8 @@ const (
 	readyWithin = 60 * time.Second
 	// warmUp is how long the workload runs before the first fault, to provide a baseline.
 	warmUp = 2 * time.Second
+	// liveWarmUp is added to warmUp on a cluster that is in use, so that the workload's first calls can time out.
+	liveWarmUp = 2 * time.Second
 	// pauseBetweenDrills is the fault-free pause between two drills.
 	pauseBetweenDrills = time.Second
 	// backoffEnds is how long members keep extended Raft timeouts after repeated delays. The bounds
@@ -67,6 +69,7 @@ type Options struct {
 	// Set by Run.
 	checkNSQDs     func(context.Context, env.Env) error // the preflight check of the workload's clients
 	readDurability func(context.Context, env.Env) (map[string]history.Durability, error)
+	meter          func(*history.Recorder) (stop func()) // records the CPU contention
 	exemption      exemption
 	notExempt      error // why the policies of the applications may apply to the workload
 }
@@ -76,7 +79,8 @@ var ErrLeft = errors.New("cleanup failed")
 
 // Run starts the workload on e, runs the drills in order, and returns the recorded history. It
 // undoes all faults before returning, even if ctx is canceled. If the run ends early, Run
-// returns the partial history with the error, and the header records the reason.
+// returns the partial history with the error, and the header records the reason. It returns no
+// history if the cluster or the workload fails before the first drill.
 func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 	o.Load.Seed = o.Seed
 	o.Load.Stock = o.Stock
@@ -98,6 +102,7 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 	o.Load.Tag = workload.NewTag()
 	o.checkNSQDs = workload.Preflight
 	o.readDurability = workload.ReadDurability
+	o.meter = recordContention
 	o.exemption = workload.NewExemption(e, o.Load.Tag)
 	return run(ctx, e, o, client, func(r *history.Recorder) load { return workload.New(e, r, o.Load) })
 }
@@ -240,12 +245,15 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	problems := inj.nsqdProblems(ctx)
 	head := o.Header
 	meanRunnable := sampleRunnable(o.Runnable)
-	stopContention := recordContention(e, rec)
+	stopContention := o.meter(rec)
 	runErr := underLoad(ctx, load, scr, func(ctx context.Context) error {
 		inj.ctx = ctx
 		if o.Watch {
 			inj.hold(watchFor)
 			return ctx.Err()
+		}
+		if err := warmUpWorkload(inj, o.GoesOn); err != nil {
+			return err
 		}
 		if err := runDrills(ctx, p, rng, inj, func() { watch(e, rec, &head) }); err != nil {
 			return err
@@ -288,6 +296,9 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	head.Length = rec.Now()
 
 	run, err := rec.Close(head)
+	if errors.Is(runErr, errWorkloadFails) {
+		run = nil // a verdict would attribute the failures to the cluster
+	}
 	return run, errors.Join(runErr, err)
 }
 
@@ -369,13 +380,29 @@ func underLoad(ctx context.Context, load load, scr *screen, f func(context.Conte
 	return errors.Join(fmt.Errorf("run the workload: %w", loadErr), err)
 }
 
+// errWorkloadFails reports that the workload's calls failed before the first drill.
+var errWorkloadFails = errors.New("the workload already fails, so no fault was injected")
+
+// warmUpWorkload lets the workload run without a fault. If the cluster is in use and too many calls
+// fail, it returns errWorkloadFails.
+func warmUpWorkload(inj *injector, inUse bool) error {
+	inj.hold(warmUp)
+	if !inUse {
+		return nil
+	}
+	inj.hold(liveWarmUp)
+	if err := inj.rec.CheckBaseline(); err != nil && !inj.stopped() {
+		return fmt.Errorf("%w:\n%w\nrun nsqdrill on an idle host, or lower --sessions and --messages", errWorkloadFails, err)
+	}
+	return nil
+}
+
 // runDrills runs the drills of p and calls after when each one ends. A failed drill is
 // recorded and undone, and the run continues. The run stops if the cluster does not recover.
 //
 // Each drill has its own random source, so events in one drill do not change the choices of
 // the next, and the same seed selects the same targets.
 func runDrills(ctx context.Context, p *plan, rng *rand.Rand, inj *injector, after func()) error {
-	inj.hold(warmUp)
 	for d := p.next(); d != nil && !inj.stopped(); d = p.next() {
 		inj.awaitNormalTimeouts()
 		if inj.stopped() {

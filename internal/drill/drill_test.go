@@ -41,6 +41,7 @@ type fakeCluster struct {
 	simulated      int    // number of nsqds that another drill simulates
 	onBegin        func(env.Fault)
 	onRemove       func()
+	calls          []history.Op // recorded by the workload in its third second
 	durability     map[string]history.Durability
 	exemption      fakeExemption
 	problems       func(nsqd string) workload.Problems
@@ -178,6 +179,12 @@ func (m *fakeCluster) Run(ctx context.Context) error {
 		return m.loadErr
 	}
 	client := m.rec.Client()
+	timeouts := time.AfterFunc(3*time.Second, func() {
+		for _, op := range m.calls {
+			m.rec.Op(op)
+		}
+	})
+	defer timeouts.Stop()
 	for ctx.Err() == nil {
 		op := history.Op{Kind: history.CreateTopic, Client: client, Node: "n3", Topic: "t", Call: m.rec.Now(), Outcome: history.Done}
 		op.Return = m.rec.Now()
@@ -272,6 +279,7 @@ func (x *fakeExemption) RemoveCommand() string { return "nsqctl policy rm 'tag*'
 func (m *fakeCluster) wired(o Options) Options {
 	o.checkNSQDs = func(context.Context, env.Env) error { return m.nsqdErr }
 	o.readDurability = func(context.Context, env.Env) (map[string]history.Durability, error) { return m.durability, nil }
+	o.meter = func(*history.Recorder) func() { return func() {} }
 	o.exemption = &m.exemption
 	return o
 }
@@ -346,6 +354,63 @@ func TestPreflightRefusesAnUnusableNSQDBeforeAnyFault(t *testing.T) {
 			t.Errorf("run returned %v after faults %v, want the preflight error and no faults", err, m.begun)
 		}
 	})
+}
+
+func TestFailingWorkloadPreventsAllFaultsOnALiveCluster(t *testing.T) {
+	calls := func(kind history.Kind, node string, done, failed int) []history.Op {
+		return slices.Concat(slices.Repeat([]history.Op{{Kind: kind, Node: node, Outcome: history.Done}}, done),
+			slices.Repeat([]history.Op{{Kind: kind, Node: node, Outcome: history.Unknown, Error: "timeout"}}, failed))
+	}
+	for _, tt := range []struct {
+		name  string
+		calls []history.Op
+		live  bool
+		want  string // in the error; "": the drill runs
+	}{
+		{"connections fail", calls(history.Connect, "n1", 73, 181), true, `connect at n1: 181 of 254 calls failed, the first with "timeout"`},
+		{"one nsqd fails", append(calls(history.Publish, "nsqd1", 900, 0), calls(history.Publish, "nsqd2", 0, 9)...), true, "publish at nsqd2"},
+		{"one kind fails", append(calls(history.Lookup, "n1", 900, 0), calls(history.Register, "n1", 8, 1)...), true, "register at n1"},
+		{"a tenth fails", calls(history.Lookup, "n1", 90, 10), true, ""},
+		{"sessions end unobserved", calls(history.Disconnect, "n1", 0, 9), true, ""},
+		{"local cluster", calls(history.Connect, "n1", 0, 9), false, ""},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newFakeCluster()
+				m.calls = tt.calls
+				run, err := m.drill(t.Context(), t, Options{Drills: []string{"leader-kill"}, GoesOn: tt.live})
+				if tt.want == "" {
+					if err != nil || len(m.begun) != 1 {
+						t.Errorf("run returned %v after faults %v, want one fault", err, m.begun)
+					}
+					return
+				}
+				if run != nil || !errors.Is(err, errWorkloadFails) || !strings.Contains(err.Error(), tt.want) {
+					t.Errorf("run returned a history: %t, and %v; want none, and %q", run != nil, err, tt.want)
+				}
+				if len(m.begun) > 0 || !m.removed || !m.exemption.removed {
+					t.Errorf("faults %v, topics removed %t, policy removed %t; want none, true, true", m.begun, m.removed, m.exemption.removed)
+				}
+			})
+		})
+	}
+}
+
+func TestProgressDistinguishesSilentMembersFromAMissingLeader(t *testing.T) {
+	for want, answers := range map[string]map[string]*clusterinfo.Cluster{
+		"no response; ": {"n1": nil, "n2": nil},
+		"no leader; ":   {"n1": nil, "n2": {Role: "follower"}},
+	} {
+		rec, err := history.NewRecorder(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out bytes.Buffer
+		newScreen(&out, false, rec, newFakeCluster(), new(health)).progress(answers)
+		if _, err := rec.Close(history.Header{}); err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("the status line is %q (%v), want %q", &out, err, want)
+		}
+	}
 }
 
 func TestBacklogIsRecordedIfTheFinalReadsFail(t *testing.T) {

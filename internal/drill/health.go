@@ -66,8 +66,11 @@ func (h *health) leader(ctx context.Context) string {
 }
 
 // leads is like leader, and also returns the term.
-func (h *health) leads(ctx context.Context) (name string, term uint64) {
-	for node, c := range h.ask(ctx) {
+func (h *health) leads(ctx context.Context) (name string, term uint64) { return leaderIn(h.ask(ctx)) }
+
+// leaderIn is like leads, for a result of ask.
+func leaderIn(answers map[string]*clusterinfo.Cluster) (name string, term uint64) {
+	for node, c := range answers {
 		if c != nil && c.Role == "leader" && c.Term > term {
 			name, term = node, c.Term
 		}

@@ -28,7 +28,7 @@ const (
 )
 
 // errNoLeader is returned when a script targets the leader and the cluster has none.
-var errNoLeader = errors.New("the drill requires a leader, and the cluster has none")
+var errNoLeader = errors.New("the drill requires a leader, and no member has responded as the leader")
 
 // An injector injects and records the faults of a drill script. After the first error, or once
 // the run is canceled, it stores the error and its methods do nothing, so scripts need not

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/drill/env"
 	"nsqraft/internal/drill/history"
 	"nsqraft/internal/drill/internal/contention"
 )
@@ -41,13 +40,9 @@ func sampleRunnable(runnable func() int) (mean func() float64) {
 // time bound of a drill.
 const contentionInterval = 100 * time.Millisecond
 
-// recordContention records the CPU time that nsqdrill and the cluster lose to other programs, until
-// stop is called. It records nothing unless the daemons are local processes on Linux, because their
-// own CPU time could not be told from that of other programs.
-func recordContention(e env.Env, rec *history.Recorder) (stop func()) {
-	if _, local := e.(*env.Processes); !local {
-		return func() {}
-	}
+// recordContention records the CPU time that nsqdrill and the processes that it started lose to other
+// programs, until stop is called. It records nothing except on Linux.
+func recordContention(rec *history.Recorder) (stop func()) {
 	meter, err := contention.NewMeter(os.DirFS("/proc"), os.Getpid())
 	if err != nil {
 		return func() {}

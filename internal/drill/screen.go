@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/cli/wrap"
 	"nsqraft/internal/drill/history"
@@ -56,18 +59,23 @@ func (s *screen) run(ctx context.Context) {
 			s.eraseStatus()
 			return
 		case <-tick.C:
-			s.progress(s.health.leader(ctx))
+			s.progress(s.health.ask(ctx))
 		}
 	}
 }
 
-func (s *screen) progress(leader string) {
+// progress prints a status line. answers is a result of health.ask.
+func (s *screen) progress(answers map[string]*clusterinfo.Cluster) {
+	leader, _ := leaderIn(answers)
+	responded := slices.ContainsFunc(slices.Collect(maps.Values(answers)), func(c *clusterinfo.Cluster) bool { return c != nil })
 	p := s.load.Progress()
 	s.mu.Lock()
 	text := s.activity
 	s.mu.Unlock()
 	switch {
 	case s.health.stock: // upstream NSQ has no leader
+	case !responded:
+		text += "no response; "
 	case leader == "":
 		text += "no leader; "
 	default:

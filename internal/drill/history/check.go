@@ -55,6 +55,7 @@ func CheckContext(ctx context.Context, run *Run, l Limits) []Claim {
 		checkBounds,
 	}
 
+	saturation := e.saturatedLive(interval{0, run.Header.Length})
 	var claims []Claim
 	for _, check := range checkers {
 		start := time.Now()
@@ -63,6 +64,9 @@ func CheckContext(ctx context.Context, run *Run, l Limits) []Claim {
 		for _, f := range found {
 			if len(e.customs) > 0 {
 				f.limitToSafety()
+			}
+			if saturation != nil {
+				f.attributeTo(saturation)
 			}
 			c := f.claim()
 			c.Took = took

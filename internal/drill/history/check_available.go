@@ -50,7 +50,8 @@ func checkAvailable(e *evidence) []*finding {
 		if since, out := longest.addFailure(op); out {
 			outages++
 			slow := lastSlow[op.Node] != nil && lastSlow[op.Node].Call >= since
-			serves.exceed(slow, e.starvedTimeout(interval{since, op.Return}),
+			outage := interval{since, op.Return}
+			serves.exceed(slow || e.saturatedLive(outage) != nil, e.starvedTimeout(outage),
 				"outage: all lookups at %s failed from %s on, for more than %s: %s%s",
 				op.Node, seconds(since), seconds(maxLookupOutage), op.Error, during(e.run, since, op.Return))
 		}

@@ -51,7 +51,8 @@ func checkRefusals(e *evidence) []*finding {
 	h := &e.run.Header
 	drops := make(map[string][]*Op) // by daemon
 	refuse := func(op *Op) {
-		f.violate("refused: %s: %s%s", op, op.Error, during(e.run, op.Call, op.Return))
+		busy := e.saturatedLive(interval{op.Call, op.Return})
+		f.exceed(busy != nil, busy, "refused: %s: %s%s", op, op.Error, during(e.run, op.Call, op.Return))
 	}
 
 	for i := range e.run.Ops {

@@ -127,7 +127,8 @@ func (e *evidence) checkFailureStreaks(f *finding, closed map[string]intervals) 
 			if row.slow {
 				what = "slow: " + op.Node + " did not acknowledge"
 			}
-			f.exceed(row.slow, e.starvedTimeout(interval{row.first.Call, op.Return}),
+			streak := interval{row.first.Call, op.Return}
+			f.exceed(row.slow || e.saturatedLive(streak) != nil, e.starvedTimeout(streak),
 				"%s %s in %d consecutive attempts from %s to %s; the last was %s: %s%s",
 				what, cmp.Or(who, "every nsqd"), row.tries, seconds(row.first.Call), seconds(op.Return),
 				op, op.Error, during(e.run, row.first.Call, op.Return))

@@ -478,6 +478,7 @@ func TestSmallHistories(t *testing.T) {
 			if c.Status == Violated && !timedOut && claims(starvedThroughout(tt.run.done()))[tt.id].Status != Violated {
 				t.Errorf("a busy machine excuses the violation of %s", tt.id)
 			}
+			checkSaturatedLiveDrill(t, tt.run.done(), c)
 			if c.Status == Inconclusive {
 				inconclusive[c.ID] = true
 			}

@@ -82,6 +82,29 @@ func (e *evidence) saturated(span interval) *starvation {
 	return &s
 }
 
+// saturatedLive is like saturated, but returns nil if nsqdrill has started the cluster as local processes. A
+// saturated host can make any call to a live cluster fail, so the failure proves nothing about that cluster.
+func (e *evidence) saturatedLive(span interval) *starvation {
+	if env := e.run.Header.Env; env != "hooks" && env != "compose" {
+		return nil
+	}
+	return e.saturated(span)
+}
+
+// attributeTo makes the saturation s the cause of all failures of f, unless they violate safety.
+func (f *finding) attributeTo(s *starvation) {
+	failures := slices.Concat(f.Violations, f.late)
+	violatesSafety := f.Safety && f.violations > f.missed
+	if violatesSafety || len(failures) == 0 {
+		return
+	}
+	count := f.violations
+	f.violations, f.missed, f.Violations, f.late, f.Narrow = 0, 0, nil, nil, false
+	for i := range count {
+		f.miss(s, "%s", failures[min(i, len(failures)-1)])
+	}
+}
+
 // Saturated reports whether other programs saturated the machine during the run as a whole.
 func (r *Run) Saturated() bool {
 	e := &evidence{run: r, frozen: freezes(r)}

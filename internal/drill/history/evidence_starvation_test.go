@@ -87,3 +87,50 @@ func TestOneSlowLookupIsNotReportedAsAnOutage(t *testing.T) {
 		t.Errorf("%s with %q, want %s with %q", c.Status, c.Observed, Holds, want)
 	}
 }
+
+// checkSaturatedLiveDrill checks how the result idle of run changes if run is a live drill on a saturated host.
+func checkSaturatedLiveDrill(t *testing.T, run *Run, idle Claim) {
+	t.Helper()
+	live := starvedThroughout(run)
+	live.Header.Env = "hooks"
+	got := claims(live)[idle.ID].Status
+	switch {
+	case got == Missed, got == Violated && !idle.Safety:
+		t.Errorf("%s is %s in a live drill on a saturated host", idle.ID, got)
+	case idle.Status == Holds && got == Inconclusive:
+		t.Errorf("%s holds, but is %s in a live drill on a saturated host", idle.ID, got)
+	case idle.Status == Violated && got != Violated && idle.Safety:
+		t.Errorf("the saturated host of a live drill excuses the violation of %s", idle.ID)
+	case idle.Status == Violated && got == Holds:
+		t.Errorf("%s is violated, but holds in a live drill on a saturated host", idle.ID)
+	}
+}
+
+func TestShortSaturationExcusesOnlyTheLiveFailuresNearIt(t *testing.T) {
+	failures := func(env string, from int) *Run {
+		s := quietRun().contended(20_000, 50_000, 90, 90)
+		s.Header.Env = env
+		for at := from; at < from+7_000; at += 500 {
+			s.op(at, at+1, Op{Kind: Lookup, Node: "n2", Topic: "t", Outcome: Refused})
+			s.session(Connect, int64(at), at, at+1, Refused)
+		}
+		return s.done()
+	}
+	for _, tt := range []struct {
+		env  string
+		from int
+		want Status
+	}{
+		{"hooks", 30_000, Inconclusive},
+		{"compose", 30_000, Inconclusive},
+		{"hooks", 70_000, Violated},
+		{"processes", 30_000, Violated},
+	} {
+		all := claims(failures(tt.env, tt.from))
+		for _, id := range []string{"available/serves", "available/no-refusals", "available/registrations"} {
+			if got := all[id].Status; got != tt.want {
+				t.Errorf("%s with failures from %d ms: %s is %s, want %s", tt.env, tt.from, id, got, tt.want)
+			}
+		}
+	}
+}

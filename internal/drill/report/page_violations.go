@@ -25,6 +25,7 @@ type violation struct {
 	ID, Title, Bound, Observed, Evidence, Picture string
 	Told                                          []shownViolation
 	More                                          int    // number of violations omitted from Told
+	drill                                         string // of the first violation; "": unknown
 	Again                                         string // the command that may reproduce it; "": unknown
 }
 
@@ -63,7 +64,8 @@ func (r *Report) violations(s *scene) []violation {
 	for _, c := range claims {
 		v := violation{mark: statusMark(c.Status), status: c.Status, ID: oneLine(c.ID), Title: title(c), Bound: formatMeasurement(c.Bound),
 			Observed: formatMeasurement(c.Observed), Evidence: formatCounts(c.Evidence), Picture: c.Picture,
-			Again: reproduceCommand(r.Run, drillOf(r.Run, c))}
+			drill: drillOf(r.Run, c)}
+		v.Again = reproduceCommand(r.Run, v.drill)
 		for i, text := range c.Violations {
 			if i == maxShownViolations {
 				v.More = len(c.Violations) + c.Unlisted - maxShownViolations

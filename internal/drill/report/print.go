@@ -99,8 +99,8 @@ func (p printer) failures() {
 		if v.More > 0 {
 			fmt.Fprintf(p.out, "  and %d more\n", v.More)
 		}
-		if v.Again != "" {
-			fmt.Fprintf(p.out, "  to reproduce: %s\n", v.Again)
+		if v.drill != "" {
+			p.line("  drill: ", oneLine(v.drill))
 		}
 	}
 }

@@ -441,6 +441,23 @@ func TestReproduceCommandRepeatsTheDrill(t *testing.T) {
 	}
 }
 
+func TestCommandOfAWrapperIsPrintedOnce(t *testing.T) {
+	const wrapper = "drill.sh '/a run/inventory.yml' run "
+	run := sampleRun()
+	run.Header.Command = wrapper + "--yes-break-it --seed=7"
+	if got, want := reproduceCommand(run, "kill-all"), wrapper+"kill-all --times=10 --yes-break-it --seed=7"; got != want {
+		t.Errorf("the reproduction is %q, want %q", got, want)
+	}
+
+	var b strings.Builder
+	(&Report{Run: run, Claims: []history.Claim{
+		{ID: "drill/leader-kill/writes", Status: history.Missed}, {ID: "drill/kill-all/writes", Status: history.Missed},
+	}}).Print(&b)
+	if out := b.String(); strings.Count(out, wrapper) != 1 || !strings.Contains(out, "  drill: kill-all\n") {
+		t.Errorf("want one command, and the drill of each failure:\n%s", out)
+	}
+}
+
 func TestCommandIsNeverCut(t *testing.T) {
 	long := "'--exec-begin=kill=ssh  -o '\\''a b'\\''\t" + strings.Repeat("x", 2*longestText) + "'"
 	run := sampleRun()

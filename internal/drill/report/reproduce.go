@@ -23,11 +23,12 @@ var shellWords = regexp.MustCompile(`(?:\\.|[^\s']|'[^']*')+`)
 // environment. It returns "" if drill is empty or the run has no recorded command.
 func reproduceCommand(run *history.Run, drill string) string {
 	words := shellWords.FindAllString(shellCommand(run.Header.Command), -1)
-	if len(words) < 2 || drill == "" {
+	arguments := slices.Index(words, "run") + 1 // a wrapper's own arguments precede "run"
+	if arguments == 0 || drill == "" {
 		return ""
 	}
-	command := append(words[:2:2], oneLine(drill), fmt.Sprintf("--times=%d", reproduceTimes))
-	for _, w := range words[2:] {
+	command := append(slices.Clip(words[:arguments]), oneLine(drill), fmt.Sprintf("--times=%d", reproduceTimes))
+	for _, w := range words[arguments:] {
 		name, _, _ := strings.Cut(strings.TrimPrefix(w, "'"), "=")
 		if strings.HasPrefix(name, "-") && !slices.Contains([]string{"--profile", "--times", "--duration", "--against"}, name) {
 			command = append(command, w)
