@@ -90,6 +90,9 @@ check_host() {
 
 # These functions run on the administration host.
 
+# quoted WORD prints WORD for any POSIX shell. Bash's own quoting can yield $'...', which dash misreads.
+quoted() { printf "'%s'" "${1//"'"/"'\\''"}"; }
+
 # read_inventory writes the file $state/hosts, which load_hosts reads. plays/templates/drill-hosts.j2 describes it.
 read_inventory() {
     local output
@@ -110,11 +113,13 @@ load_hosts() {
 # on HOST root|user FUNCTION ARGUMENT... runs a function on HOST. The arguments travel on standard input, so
 # that no login shell interprets them.
 on() {
-    local host=$1 privilege=$2 login=() ssh
+    local host=$1 privilege=$2 login=() ssh socket
     shift 2
-    # A shared connection keeps the time of a login out of the measurements.
+    # A shared connection keeps the time of a login out of the measurements. The path of its socket is
+    # limited to about 100 bytes, so it is no longer than Ansible's.
+    socket=$(sha256sum <<<"$host $(declare -f select_login)")
     # shellcheck disable=SC2034 # select_login uses it
-    ssh=(ssh -T -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=5 -o ControlMaster=auto -o ControlPersist=2m -o "ControlPath=~/.ssh/nsqdrill-%C")
+    ssh=(ssh -T -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=5 -o ControlMaster=auto -o ControlPersist=2m -o "ControlPath=~/.ssh/drill-${socket:0:10}")
     select_login "$host"
     ((${#login[@]} > 0)) || fail "${host@Q} is not a member or an nsqd in $inventory"
 
@@ -187,7 +192,7 @@ check_hosts() {
 # run_nsqdrill run|list ARGUMENT... replaces this process, so that signals and exit codes are nsqdrill's.
 run_nsqdrill() {
     local i flags=(--tls-root-ca-file="$tls/ca.pem" --tls-cert="$tls/operator.pem" --tls-key="$tls/operator.key")
-    local fault='{fault-kind} {node-daemon} {node-host} {other-host} {fault-percent} {fault-ms}'
+    local self fault='{fault-kind} {node-daemon} {node-host} {other-host} {fault-percent} {fault-ms}'
     for i in "${!members[@]}"; do
         flags+=(--lookupd-http-address="https://${members[i]}:4161")
     done
@@ -195,8 +200,10 @@ run_nsqdrill() {
         flags+=(--nsqd-http-address="https://${nsqds[i]}:4152")
         echo "nsqd$((i + 1)) is the nsqd on ${nsqds[i]}" >&2
     done
-    exec nsqdrill "$1" "${flags[@]}" "${settings[@]}" --exec-begin="$kinds=${script@Q} ${inventory@Q} begin $fault" \
-        --exec-end="$kinds=${script@Q} ${inventory@Q} end $fault" "${@:2}"
+    self="$(quoted "$script") $(quoted "$inventory")"
+    # In the commands that nsqdrill prints, the variable replaces the program and the arguments before "run".
+    NSQDRILL_WRAPPER=$self exec nsqdrill "${flags[@]}" "${settings[@]}" \
+        --exec-begin="$kinds=$self begin $fault" --exec-end="$kinds=$self end $fault" "$@"
 }
 
 usage="usage: drill.sh INVENTORY run|list [ARGUMENT...]; for the arguments, see: nsqdrill run --help"

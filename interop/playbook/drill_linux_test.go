@@ -39,23 +39,28 @@ func TestDrillsOnTheClusterOfThePlaybook(t *testing.T) {
 	s.copyTo("admin", file, "/home/deploy/"+filepath.Base(file))
 
 	s.step("install", s.install)
+	s.step("pass at the first attempt", func() {
+		s.before = s.condition()
+		s.defaultProfile()
+	})
 	s.step("name what is missing", s.nameWhatIsMissing)
 	s.step("keep odd names as text", s.keepOddNamesAsText)
 	s.step("set up firewalls", s.setUpFirewalls)
 	s.step("only observe without consent", s.onlyObserve)
 	s.step("interrupt", s.interrupt)
-	for i := 1; i <= 3; i++ {
+	for i := 2; i <= 3; i++ {
 		s.step(fmt.Sprint("default profile ", i), s.defaultProfile)
 	}
 
 	// These steps cause so many elections that nsqctl status reports them for ten minutes.
-	s.startApplication()
+	s.step("start the application", s.startApplication)
 	s.step("hit only the named daemon", s.hitOnlyTheNamedDaemon)
 	s.step("block only the named links", s.blockOnlyTheNamedLinks)
 	s.step("run the other kinds of faults", s.runOtherKinds)
 	s.step("reboot during faults", s.rebootDuringFaults)
-	s.wantAllMessages()
+	s.step("deliver all messages", s.wantAllMessages)
 
+	s.step("blame no saturated host on the cluster", s.runBesideBusyLoops)
 	s.step("lose a backlog", s.loseABacklog)
 }
 
@@ -87,9 +92,7 @@ func (s *drilledSite) wantExit(script, pattern string, codes ...int) string {
 }
 
 func (s *drilledSite) nameWhatIsMissing() {
-	for _, name := range []string{"nsq1", "nsq2", "nsq4"} {
-		s.run(name, "apt-get install -y nftables iptables")
-	}
+	s.run("nsq3", "apt-get remove -y nftables")
 	s.run("nsq2", "mv /etc/sudoers.d/deploy .")
 	s.run("admin", "sed 's/2222/2223/' inventory.yml >closed-port.yml")
 	before := s.fingerprint()
@@ -103,7 +106,7 @@ $`, 4)
 		s.t.Error("the refusal has changed something")
 	}
 	s.run("nsq2", "mv deploy /etc/sudoers.d/")
-	s.run("nsq3", "apt-get install -y nftables iptables")
+	s.run("nsq3", "apt-get install -y nftables")
 }
 
 func (s *drilledSite) keepOddNamesAsText() {
@@ -122,7 +125,8 @@ func (s *drilledSite) keepOddNamesAsText() {
 // setUpFirewalls gives each host rules that accept established connections before all others.
 func (s *drilledSite) setUpFirewalls() {
 	for _, name := range drilledHosts {
-		s.run(name, `cat >/etc/nftables.conf <<'END'
+		s.run(name, `apt-get install -y iptables
+			cat >/etc/nftables.conf <<'END'
 table inet mine {
 	chain input { type filter hook input priority -400; ct state established accept; tcp dport 9 drop; }
 	chain output { type filter hook output priority -400; accept; }
@@ -212,6 +216,9 @@ func (s *drilledSite) defaultProfile() {
 		if !regexp.MustCompile(want).MatchString(announcement) {
 			s.t.Errorf("want %q before the first fault:\n%s", want, announcement)
 		}
+	}
+	if strings.Contains(out, "--exec-begin=") || strings.Count(out, "drill.sh") != 1 {
+		s.t.Errorf("want one drill.sh command that repeats the run:\n%s", out)
 	}
 	s.t.Log(out[strings.LastIndex(out, "\nAll "):])
 }
@@ -306,7 +313,10 @@ func (s *drilledSite) blockOnlyTheNamedLinks() {
 func (s *drilledSite) runOtherKinds() {
 	const drills = "leader-deaf leader-mute bridge leader-firewalled one-way-link mtu-black-hole majority-split " +
 		"hung-lookupd lossy-link throttled-members"
-	s.wantExit(runDrills+drills, `(?s)holds +faults/effective.*\n10 drills injected faults`, 0, 2)
+	out := s.wantExit(runDrills+drills, `(?s)holds +faults/effective.*\n10 drills injected faults`, 0, 2, 3)
+	if strings.Contains(out, "Inconclusive: ") {
+		s.t.Errorf("want no other cause of an inconclusive run than a busy machine:\n%s", out)
+	}
 	s.wantNoFault()
 	s.awaitHealthy()
 }
@@ -348,6 +358,17 @@ func (s *drilledSite) rebootDuringFaults() {
 		end()
 	}
 	s.wantNoFault()
+}
+
+// runBesideBusyLoops runs the manual's command while six loops per core saturate admin. nsqdrill may refuse to
+// inject a fault, or reach any verdict but a violation.
+func (s *drilledSite) runBesideBusyLoops() {
+	out := s.wantExit(`for i in $(seq $((6 * $(nproc)))); do timeout 15m sh -c 'while :; do :; done' >/dev/null 2>&1 & done
+		trap 'kill $(jobs -p)' EXIT
+		`+runDrills, `(?m)^nsqdrill: |no fault was injected|^To repeat this run:\n.*drill\.sh`, 0, 2, 3, 4)
+	s.t.Log(out)
+	s.wantNoFault()
+	s.awaitHealthy()
 }
 
 // loseABacklog is the control: each backlog is wiped together with its replica.

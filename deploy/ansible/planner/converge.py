@@ -93,6 +93,8 @@ def plan_host(cluster: Cluster, staging: Staging, host: Host) -> HostPlan:
     plan.trust = staging.copies(state, [Wanted("/etc/nsq/ca.pem", cluster.authority.read("ca.pem"), mode="0644")])
     _plan_credentials(cluster, staging, host, plan)
     _plan_clients(cluster, staging, host, plan)
+    if any(daemon in CLUSTER_DAEMONS for daemon in host.daemons) and not state.installed("nftables"):
+        plan.packages.append("nftables")  # for drill.sh; Debian does not enable its service
 
     if plan.install:
         plan.changes.append(f"install {cluster.package.path.name}")

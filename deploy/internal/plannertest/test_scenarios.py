@@ -86,6 +86,12 @@ class InstallationTest(Scenario):
     def test_a_second_run_changes_nothing(self):
         self.assert_settled(installed())
 
+    def test_members_and_nsqds_get_nftables(self):
+        site = Site()
+        site.groups["nsq_nsqds"] = [*NODES[1:], "nsq4.test"]
+        hosts = site.plan()["hosts"]
+        self.assertEqual({name for name, host in hosts.items() if "nftables" in host["packages"]}, {*NODES, "nsq4.test"})
+
     def test_check_creates_no_file(self):
         site = Site()
         self.assertIn("create the CA", site.plan(check=True)["changes"])

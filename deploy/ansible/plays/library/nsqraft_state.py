@@ -55,7 +55,8 @@ def read(path: str) -> bytes:
 
 
 def packages() -> dict[str, dict[str, str]]:
-    listing = output("dpkg-query", "--show", "--showformat=${Package} ${db:Status-Status} ${Version}\n", "nsqraft", "haproxy", "prometheus")
+    names = ["nsqraft", "haproxy", "prometheus", "nftables"]
+    listing = output("dpkg-query", "--show", "--showformat=${Package} ${db:Status-Status} ${Version}\n", *names)
     rows = [line.split() for line in listing.splitlines()]
     return {row[0]: {"status": row[1], "version": row[2]} for row in rows if len(row) == 3}
 

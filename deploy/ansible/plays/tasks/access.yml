@@ -11,7 +11,7 @@
     state: reloaded
   loop: "{{ host_plan.reload }}"
 
-- name: Install HAProxy or Prometheus
+- name: Install HAProxy, Prometheus or nftables
   ansible.builtin.apt:
     name: "{{ host_plan.packages }}"
     install_recommends: false
