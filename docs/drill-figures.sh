@@ -1,5 +1,5 @@
 #!/bin/sh
-# Copies a report's summary into docs/operations/fault-injection.md, and its screenshot into docs/pictures.
+# Copies a report's summary into docs/reference/benchmarks.md, and its screenshot into docs/pictures.
 # The argument is the report directory of nsqdrill run --against=both. Run it on the machine that
 # wrote the report, because the summary names the number of cores. Requires Chromium.
 #
@@ -58,4 +58,4 @@ row() {
 	sed -E '1s/(.*) ([0-9]+) drills injected.*/nsqraft ran \2 drills in all. \1/; 2,3d; s/\*\*//g' "$work/verdicts"
 	echo
 } >"$work/with"
-between "$docs/operations/fault-injection.md"
+between "$docs/reference/benchmarks.md"

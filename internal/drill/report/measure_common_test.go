@@ -62,12 +62,12 @@ func TestFiguresOfTheManualCompareTheSameDrills(t *testing.T) {
 	}
 	dir := t.TempDir()
 	for name, content := range map[string]string{
-		"drill-figures.sh":              string(script),
-		"bin/chromium":                  "#!/bin/sh\n",
-		"pictures/drill-report.png":     "",
-		"report/stock/report.md":        "",
-		"report/report.md":              writeReport(t, comparedReport())["report.md"],
-		"operations/fault-injection.md": "<!-- figures of a drill -->\n<!-- end of figures -->\n",
+		"drill-figures.sh":          string(script),
+		"bin/chromium":              "#!/bin/sh\n",
+		"pictures/drill-report.png": "",
+		"report/stock/report.md":    "",
+		"report/report.md":          writeReport(t, comparedReport())["report.md"],
+		"reference/benchmarks.md":   "<!-- figures of a drill -->\n<!-- end of figures -->\n",
 	} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -78,7 +78,7 @@ func TestFiguresOfTheManualCompareTheSameDrills(t *testing.T) {
 		}
 	}
 
-	cmd := exec.Command("sh", "-c", "PATH=$PWD/bin:$PATH sh drill-figures.sh report && cat operations/fault-injection.md")
+	cmd := exec.Command("sh", "-c", "PATH=$PWD/bin:$PATH sh drill-figures.sh report && cat reference/benchmarks.md")
 	cmd.Dir = dir
 	page, err := cmd.CombinedOutput()
 	if err != nil {
