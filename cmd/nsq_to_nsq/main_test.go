@@ -12,6 +12,7 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/commandtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
+	"nsqraft/nsqd"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -196,4 +197,12 @@ func TestDropsAfterMaxAttempts(t *testing.T) {
 	from.Publish("t", "m")
 	c.Stderr.Await(t, `dropping message \w{16} after 3 attempts`)
 	from.AwaitChannel("t", "c", finished(1))
+}
+
+func TestOversizedMessageNamesTheLimitAndItsFlag(t *testing.T) {
+	t.Parallel()
+	from, to := nsqdtest.Start(t), nsqdtest.StartWith(t, func(o *nsqd.Options) { o.MaxMsgSize = 4 })
+	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+to.TCP)
+	from.Publish("t", "large")
+	c.Stderr.Await(t, `ERROR: message \w{16}: .* too big 5 > 4 bytes \(nsqd's --max-msg-size\)`)
 }

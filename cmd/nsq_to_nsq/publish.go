@@ -151,6 +151,7 @@ func (p *publisher) answer() {
 // settle finishes, requeues or repeats d, depending on the result err of its publish.
 func (p *publisher) settle(d *delivery, attempt *forward.Attempt, err error) {
 	attempt.Done(err)
+	err = forward.WithLimitFlag(err)
 	switch m := d.message; {
 	case err == nil:
 		m.Finish()

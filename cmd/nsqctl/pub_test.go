@@ -60,7 +60,7 @@ func TestPubWaitsForAFullQueue(t *testing.T) {
 			c := commandtest.Start(t, func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 				return runInTest(ctx, t, args, stdin, stdout, stderr, noEnvironment)
 			}, "pub", "t", "-m", message, "--nsqd-http-address="+n.HTTP, "--nsqd-http-address="+nsqtest.FreeAddress(t))
-			c.Stderr.Await(t, "waiting for space for message 1: returned 429 QUEUE_FULL; see nsqctl policy show t")
+			c.Stderr.Await(t, "waiting for space for message 1: returned 429 QUEUE_FULL: .*queue is full.*; see nsqctl policy show t")
 			return c
 		}
 		interrupted := start("interrupted")

@@ -176,6 +176,18 @@ func TestSizeLimitsAreFoundWhenTheRefusalIsLost(t *testing.T) {
 	}
 }
 
+func TestLimitOfOneRecordIsFoundWhenTheRefusalIsLost(t *testing.T) {
+	t.Parallel()
+	n := nsqdtest.StartWith(t, func(o *nsqd.Options) { o.MaxMsgSize, o.MaxBodySize = bufferedRecord, 600 })
+	var lost atomic.Bool
+	address := filterFrames(t, n, func(frame string) bool { return !strings.HasPrefix(frame, "E_BAD_") || lost.Swap(true) })
+	c := start(t, []string{strings.Repeat("x", bufferedRecord+1)}, address)
+	if code := c.Wait(); code != 1 || !lost.Load() {
+		t.Fatalf("exit code %d, refusal lost: %v; want 1 and true", code, lost.Load())
+	}
+	c.Stderr.Await(t, `ERROR: record 1: .* too big 32769 > 32768 bytes \(nsqd's --max-msg-size\)`)
+}
+
 func TestLostAcknowledgementIsReportedForEachNSQD(t *testing.T) {
 	t.Parallel()
 	first, second := nsqdtest.StartWith(t, syncEach), nsqdtest.StartWith(t, syncEach)

@@ -65,7 +65,7 @@ func (c *connection) send(batch []load.Record, progress *load.Progress) error {
 	switch {
 	case err != nil:
 	case len(batch) == 1:
-		_, err = s.do(nsq.Publish(c.topic, batch[0].Body))
+		err = c.sendOne(s, batch[0].Body)
 	default:
 		err = c.sendMany(s, batch)
 	}
@@ -88,7 +88,20 @@ func (c *connection) send(batch []load.Record, progress *load.Progress) error {
 	if !forward.QueueFull(err) || !strings.Contains(c.config.UserAgent, "go-nsq/") {
 		c.disconnect()
 	}
-	return fmt.Errorf("publish to %s: %w", c.addr, err)
+	return fmt.Errorf("publish to %s: %w", c.addr, forward.WithLimitFlag(err))
+}
+
+// bufferedRecord is the size up to which a PUB fits into a socket's send buffer, so that its refusal can be read.
+const bufferedRecord = 32 << 10
+
+// sendOne publishes a record as PUB.
+func (c *connection) sendOne(s *session, body []byte) error {
+	command := nsq.Publish(c.topic, body)
+	if len(body) <= bufferedRecord {
+		_, err := s.do(command)
+		return err
+	}
+	return c.doSized(s, command, sizes{body: 1, message: len(body)}) // any --max-body-size admits 1 byte
 }
 
 // sendMany publishes a batch as MPUB, if the nsqd advises that.
@@ -100,9 +113,12 @@ func (c *connection) sendMany(s *session, batch []load.Record) error {
 	if err != nil {
 		return err
 	}
+	return c.doSized(s, command, sizesOf(batch))
+}
 
-	size := sizesOf(batch)
-	_, err = s.do(command)
+// doSized sends a publish of the given sizes. If its response is lost, it checks whether nsqd refuses those sizes.
+func (c *connection) doSized(s *session, command *nsq.Command, size sizes) error {
+	_, err := s.do(command)
 	if err == nil {
 		c.accepted = sizes{max(c.accepted.body, size.body), max(c.accepted.message, size.message)}
 		return nil

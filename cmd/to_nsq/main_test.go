@@ -109,7 +109,7 @@ func TestErrorsNameTheRecord(t *testing.T) {
 		want       string
 	}{
 		{"connection refused", dead, strings.NewReader("a"), "ERROR: record 1: publish to " + dead + ": dial tcp"},
-		{"too big for nsqd", n.TCP, strings.NewReader("\na\n" + strings.Repeat("x", 1<<20+1)), "ERROR: record 3: publish to " + n.TCP + ": E_BAD_MESSAGE PUB message too big 1048577 > 1048576"},
+		{"too big for nsqd", n.TCP, strings.NewReader("\na\n" + strings.Repeat("x", 1<<20+1)), "ERROR: record 3: publish to " + n.TCP + ": E_BAD_MESSAGE PUB message too big 1048577 > 1048576 bytes .nsqd's --max-msg-size"},
 		{"no delimiter", n.TCP, io.MultiReader(strings.NewReader("a\n"), endless{}), `ERROR: record 2 of the input is longer than 128 MiB; check that the delimiter "\\n" is correct`},
 		{"read error", n.TCP, io.MultiReader(strings.NewReader("a\n"), broken{}), "ERROR: read record 2: input/output error"},
 	} {

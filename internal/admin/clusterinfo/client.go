@@ -117,8 +117,14 @@ type StatusError struct {
 	certificateUnused bool // see CertificateUnused
 }
 
+// limitFlags explains the refusals of upstream nsqd and of nsqraft before 0.13.0, which do not report their limits.
+var limitFlags = map[string]string{
+	"MSG_TOO_BIG":   "the message exceeds nsqd's --max-msg-size",
+	"INVALID_DEFER": "the delay exceeds nsqd's --max-defer-timeout, or --max-req-timeout if that is not set",
+}
+
 func (e *StatusError) Error() string {
-	if reason := e.reason(); !strings.Contains(e.Text, reason) {
+	if reason := cmp.Or(e.header.Get(access.ReasonHeader), limitFlags[e.Text]); !strings.Contains(e.Text, reason) {
 		return fmt.Sprintf("returned %d %s: %s", e.Status, e.Text, reason)
 	}
 	return fmt.Sprintf("returned %d %s", e.Status, e.Text)

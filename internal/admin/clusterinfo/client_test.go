@@ -355,3 +355,17 @@ func TestClusterIsWholeOnlyWithALeaderAndAllVoters(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedPublishNamesTheFlagEvenWithoutAReason(t *testing.T) {
+	for _, tt := range []struct{ code, reason, want string }{
+		{"MSG_TOO_BIG", "", "MSG_TOO_BIG: the message exceeds nsqd's --max-msg-size"},
+		{"INVALID_DEFER", "", "INVALID_DEFER: the delay exceeds nsqd's --max-defer-timeout, or --max-req-timeout if that is not set"},
+		{"INVALID_DEFER", "delay exceeds the maximum age", "INVALID_DEFER: delay exceeds the maximum age"},
+		{"MSG_EMPTY", "", "MSG_EMPTY"},
+	} {
+		e := &StatusError{Status: http.StatusBadRequest, Text: tt.code, header: http.Header{"X-Nsq-Reason": {tt.reason}}}
+		if want := "returned 400 " + tt.want; e.Error() != want {
+			t.Errorf("got %q, want %q", e, want)
+		}
+	}
+}

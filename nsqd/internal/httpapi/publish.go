@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 
 	"nsqraft/internal/api/progress"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqd/internal/options"
@@ -24,7 +26,6 @@ import (
 
 var (
 	errMessageEmpty  = httpapi.NewError(http.StatusBadRequest, "MSG_EMPTY")
-	errInvalidDefer  = httpapi.NewError(http.StatusBadRequest, "INVALID_DEFER")
 	errMessageTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge, "MSG_TOO_BIG")
 	errBodyTooBig    = httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG")
 
@@ -60,7 +61,24 @@ func (a *API) countRefusal(r *http.Request, handle httpapi.Handler) (any, error)
 		reason = progress.TooLarge
 	}
 	a.queues.CountRefusedPublish(reason, r.URL.Query().Get("topic"), r.RemoteAddr)
+	if e, ok := errors.AsType[*httpapi.Error](err); ok && reason == progress.TooLarge {
+		return nil, a.withSizeLimit(e)
+	}
 	return nil, err
+}
+
+// withSizeLimit returns a refusal for size with a header that names the limit. The body stays upstream's.
+func (a *API) withSizeLimit(e *httpapi.Error) *httpapi.Error {
+	var reason string
+	switch e.Text {
+	case errMessageTooBig.Text, "BAD_MESSAGE":
+		reason = fmt.Sprintf("a message must be at most %d bytes (nsqd's --max-msg-size)", a.opts.MaxMsgSize)
+	case errBodyTooBig.Text, "BAD_BODY":
+		reason = fmt.Sprintf("a batch must be at most %d bytes (nsqd's --max-body-size)", a.opts.MaxBodySize)
+	default: // a policy's refusal has its reason
+		return e
+	}
+	return &httpapi.Error{Status: e.Status, Text: e.Text, Header: http.Header{access.ReasonHeader: {reason}}}
 }
 
 // publishBody publishes the request body as one message. Like upstream nsqd, it checks the body before
@@ -243,7 +261,8 @@ func deferArg(params url.Values, o *options.Options) (time.Duration, error) {
 	ms, err := strconv.ParseInt(params.Get("defer"), 10, 64)
 	// Compare milliseconds, because converting a huge value could overflow into the valid range.
 	if err != nil || ms < 0 || ms > options.MaxDefer(o).Milliseconds() {
-		return 0, errInvalidDefer
+		return 0, invalidParameter("INVALID_DEFER",
+			fmt.Sprintf("the delay must be between 0 and %v (nsqd's --max-defer-timeout)", options.MaxDefer(o)))
 	}
 	return time.Duration(ms) * time.Millisecond, nil
 }

@@ -205,3 +205,29 @@ func bodiesOf(t *testing.T, batch *queue.Batch) (bodies []string) {
 	}
 	return bodies
 }
+
+func TestRefusedPublishNamesItsLimitInAHeader(t *testing.T) {
+	const (
+		message = "a message must be at most 100 bytes (nsqd's --max-msg-size)"
+		batch   = "a batch must be at most 250 bytes (nsqd's --max-body-size)"
+	)
+	limits := func(o *options.Options) { o.MaxMsgSize, o.MaxBodySize, o.MaxReqTimeout = 100, 250, time.Minute }
+	testkit.InLab(t, limits, func(l *testkit.Lab) {
+		c, long := l.HTTPClient(), strings.Repeat("x", 101)
+		for _, tt := range []struct{ path, body, want string }{
+			{"/pub?topic=t&defer=60001", "x", "the delay must be between 0 and 1m0s (nsqd's --max-defer-timeout)"},
+			{"/pub?topic=t", long, message},
+			{"/mpub?topic=t", long, message},
+			{"/mpub?topic=t&binary=true", string(testkit.MPubBody(long)), message},
+			{"/mpub?topic=t", strings.Repeat("a\n", 126), batch},
+			{"/mpub?topic=t&binary=true", string(testkit.MPubBody(long[1:], long[1:], long[1:])), batch},
+			{"/mpub?topic=t&binary=true", string(testkit.MPubBody("a", "")), ""},
+		} {
+			resp := c.Send("POST "+tt.path, iotest.HalfReader(strings.NewReader(tt.body))) // hides the length
+			if got := resp.Header.Get("X-Nsq-Reason"); got != tt.want {
+				t.Errorf("%s with %d bytes: got the reason %q, want %q", tt.path, len(tt.body), got, tt.want)
+			}
+			resp.Body.Close()
+		}
+	})
+}
