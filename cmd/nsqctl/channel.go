@@ -226,10 +226,10 @@ var channelNSQDColumns = []render.Column[channelNSQDRow]{
 	{Name: "ON DISK", Right: true, Wide: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.BackendDepth })},
 	{Name: "IN FLIGHT", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.InFlight })},
 	{Name: "DEFERRED", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Deferred })},
-	{Name: "REQUEUED", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Requeued })},
+	{Name: "REQUEUED", Right: true, Minor: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Requeued })},
 	{Name: "TIMED OUT", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.TimedOut })},
-	{Name: "MESSAGES", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Messages })},
-	{Name: "CLIENTS", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Clients })},
+	{Name: "MESSAGES", Right: true, Minor: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Messages })},
+	{Name: "CLIENTS", Right: true, Minor: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Clients })},
 }
 
 // A clientRow is a consumer of a channel on one nsqd.
@@ -248,6 +248,10 @@ type clientRow struct {
 	Messages  int64    `json:"message_count"`
 	Connected int64    `json:"connect_ts"`
 	Traits    []string `json:"traits"`
+
+	// Both are null if the nsqd does not report them.
+	FinishRate *float64 `json:"finished_per_second"`
+	Oldest     *float64 `json:"oldest_in_flight_seconds"`
 }
 
 func newClientRow(topic, channel, nsqd string, c *clusterinfo.ClientStats) clientRow {
@@ -255,7 +259,7 @@ func newClientRow(topic, channel, nsqd string, c *clusterinfo.ClientStats) clien
 		Topic: topic, Channel: channel, Node: nsqd,
 		Client: c.ClientID, Hostname: c.Hostname, Remote: c.RemoteAddress, UserAgent: c.UserAgent,
 		Ready: c.ReadyCount, InFlight: c.InFlightCount, Finished: c.FinishCount, Requeued: c.RequeueCount, Messages: c.MessageCount,
-		Connected: c.ConnectTime, Traits: []string{},
+		Connected: c.ConnectTime, Traits: []string{}, FinishRate: c.FinishRate, Oldest: c.OldestInFlight,
 	}
 	for _, trait := range []struct {
 		has  bool
@@ -278,13 +282,15 @@ var clientColumns = []render.Column[clientRow]{
 	{Name: "CLIENT", Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(r.Client)} }},
 	{Name: "HOST", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(r.Hostname)} }},
 	{Name: "REMOTE", Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(r.Remote)} }},
-	{Name: "NSQD", Cell: func(r clientRow) render.Cell { return render.Cell{Text: r.Node} }},
-	{Name: "RDY", Right: true, Cell: number(func(r clientRow) int64 { return r.Ready })},
+	{Name: "NSQD", Minor: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: r.Node} }},
+	{Name: "RDY", Right: true, Minor: true, Cell: number(func(r clientRow) int64 { return r.Ready })},
 	{Name: "IN FLIGHT", Right: true, Cell: number(func(r clientRow) int64 { return r.InFlight })},
-	{Name: "FINISHED", Right: true, Cell: number(func(r clientRow) int64 { return r.Finished })},
-	{Name: "REQUEUED", Right: true, Cell: number(func(r clientRow) int64 { return r.Requeued })},
+	{Name: "OLDEST", Right: true, Cell: func(r clientRow) render.Cell { return ifMeasured(r.Oldest, secondsText) }},
+	{Name: "FIN/S", Right: true, Cell: func(r clientRow) render.Cell { return ifMeasured(r.FinishRate, rateText) }},
+	{Name: "FINISHED", Right: true, Minor: true, Cell: number(func(r clientRow) int64 { return r.Finished })},
+	{Name: "REQUEUED", Right: true, Minor: true, Cell: number(func(r clientRow) int64 { return r.Requeued })},
 	{Name: "MESSAGES", Right: true, Wide: true, Cell: number(func(r clientRow) int64 { return r.Messages })},
-	{Name: "CONNECTED", Right: true, Cell: func(r clientRow) render.Cell {
+	{Name: "CONNECTED", Right: true, Minor: true, Cell: func(r clientRow) render.Cell {
 		return render.Cell{Text: format.CompactDuration(time.Since(time.Unix(r.Connected, 0)))}
 	}},
 	{Name: "TRAITS", Wide: true, Cell: func(r clientRow) render.Cell {
@@ -340,12 +346,22 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 			render.Table(out, channelNSQDColumns, value.Nodes)
 			out.Blank()
 		}
-		if len(value.Clients) == 0 {
-			out.Line(render.Faint, "no consumers")
-			return
-		}
-		render.Table(out, clientColumns, value.Clients)
+		writeClients(out, value.Clients)
 	}}, nil
+}
+
+// writeClients writes the table of a channel's consumers.
+func writeClients(out *render.Writer, clients []clientRow) {
+	if len(clients) == 0 {
+		out.Line(render.Faint, "no consumers")
+		return
+	}
+	render.Table(out, clientColumns, clients)
+	out.Blank()
+	out.Prose(render.Faint, "", "OLDEST is the age of the consumer's oldest message in flight.")
+	if slices.ContainsFunc(clients, func(c clientRow) bool { return c.FinishRate == nil }) {
+		out.Prose(render.Faint, "", "Upstream nsqd and nsqraft before 0.13.0 do not report OLDEST and FIN/S.")
+	}
 }
 
 // clients returns the consumers that match f on the reachable nsqds.

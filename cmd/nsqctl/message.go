@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -62,8 +63,33 @@ var messageColumns = []render.Column[messageRow]{
 	{Name: "BODY", Cell: func(m messageRow) render.Cell { return render.Cell{Text: m.preview} }},
 }
 
+// hasDueTime reports whether wire.Message.Due is the end of a delay. For an in-flight message, it is the timeout.
+func hasDueTime(state string, due int64) bool { return state == wire.StateDeferred && due != 0 }
+
+func dueText(due time.Time) string { return due.UTC().Format(time.RFC3339) }
+
+// dueColumns are added to a table with deferred messages.
+var dueColumns = []render.Column[messageRow]{
+	{Name: "DUE IN", Right: true, Cell: dueCell(func(due time.Time) string { return format.CompactDuration(time.Until(due)) })},
+	{Name: "DUE AT", Minor: true, Cell: dueCell(dueText)},
+}
+
+func dueCell(text func(due time.Time) string) func(messageRow) render.Cell {
+	return func(m messageRow) render.Cell {
+		if !hasDueTime(m.State, m.Due) {
+			return render.Cell{Text: "-"}
+		}
+		return render.Cell{Text: text(time.Unix(0, m.Due))}
+	}
+}
+
 func (con *console) writeMessages(rows []messageRow) error {
-	return con.write(&render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, messageColumns, rows) }})
+	columns := messageColumns
+	if slices.ContainsFunc(rows, func(m messageRow) bool { return hasDueTime(m.State, m.Due) }) {
+		beforeSize := len(columns) - 2
+		columns = slices.Concat(columns[:beforeSize], dueColumns, columns[beforeSize:])
+	}
+	return con.write(&render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, columns, rows) }})
 }
 
 func newMessageListCommand(p *program) *cobra.Command {

@@ -312,6 +312,9 @@ func (p *messagePrinter) render(nsqd string, m wire.Message) []byte {
 		if m.State != "" && m.State != wire.StateWaiting {
 			about += ", " + m.State
 		}
+		if hasDueTime(m.State, m.Due) {
+			about += " until " + dueText(time.Unix(0, m.Due))
+		}
 		b.WriteString(p.text.Paint(render.Faint, escape.Unprintable(about)) + "\n")
 	}
 

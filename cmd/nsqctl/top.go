@@ -153,7 +153,7 @@ func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *t
 			rows = rows[:min(o.most, len(rows))]
 		}
 
-		if err := p.console.write(p.topPage(v, list, rows)); err != nil {
+		if err := p.console.write(p.topPage(v, list.sortedBy(o.sort), rows)); err != nil {
 			return err
 		}
 		if page == o.pages {
@@ -162,10 +162,10 @@ func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *t
 	}
 }
 
-func (p *program) topPage(v *clusterinfo.View, list listing, rows []topRow) *render.Page {
+func (p *program) topPage(v *clusterinfo.View, columns []render.Column[topRow], rows []topRow) *render.Page {
 	return &render.Page{Value: rows, Text: func(t *render.Writer) {
 		t.Line(render.Heading, "%s %s", v.At.Format("15:04:05"), p.health.summary(v))
-		render.Table(t, list.columns, rows)
+		render.Table(t, columns, rows)
 		t.Blank()
 	}}
 }

@@ -12,6 +12,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/progress"
 )
 
 // A topRow is one row of top: a topic, channel, nsqd or consumer. Fields that do not apply to
@@ -34,6 +35,8 @@ type topRow struct {
 	Finished int64    `json:"finish_count"`
 	Clients  int64    `json:"client_count"`
 	Count    int      `json:"count"` // channels of a topic, topics of an nsqd
+
+	Oldest *float64 `json:"oldest_in_flight_seconds"` // of a consumer; null if unknown
 }
 
 func (r *topRow) flow(f flow) {
@@ -59,7 +62,8 @@ var listings = []listing{
 	{"channels", topColumns("TOPIC", "CHANNEL", "DEPTH", "IN/S", "FIN/S", "IN FLIGHT", "DEFERRED",
 		"REQUEUED", "TIMED OUT", "CLIENTS", "STATE"), topChannels},
 	{"nsqds", topColumns("NSQD", "DEPTH", "PUB/S", "FIN/S", "IN FLIGHT", "TOPICS", "CLIENTS", "STATE"), topNSQDs},
-	{"clients", topColumns("TOPIC", "CHANNEL", "CLIENT", "REMOTE", "NSQD", "RDY", "IN FLIGHT", "FINISHED", "REQUEUED"), topClients},
+	{"clients", withMinor(topColumns("TOPIC", "CHANNEL", "CLIENT", "REMOTE", "NSQD", "OLDEST", "FIN/S", "IN FLIGHT", "RDY", "FINISHED",
+		"REQUEUED"), "TOPIC", "NSQD", "IN FLIGHT", "RDY", "FINISHED", "REQUEUED"), topClients},
 }
 
 // topColumns returns the named columns.
@@ -70,6 +74,33 @@ func topColumns(names ...string) []render.Column[topRow] {
 	}
 	return columns
 }
+
+// withMinor marks the named columns as minor, and returns columns.
+func withMinor(columns []render.Column[topRow], names ...string) []render.Column[topRow] {
+	for i := range columns {
+		columns[i].Minor = slices.Contains(names, columns[i].Name)
+	}
+	return columns
+}
+
+// sortedBy returns the columns of l for a table that is sorted by column i. A narrow terminal keeps that column.
+func (l listing) sortedBy(i int) []render.Column[topRow] {
+	columns := slices.Clone(l.columns)
+	columns[i].Minor = false
+	return columns
+}
+
+// ifMeasured returns a cell with the text of v, or a dash if v is nil.
+func ifMeasured(v *float64, text func(float64) string) render.Cell {
+	if v == nil {
+		return render.Cell{Text: "-", Tone: render.Faint}
+	}
+	return render.Cell{Text: text(*v)}
+}
+
+func rateText(perSecond float64) string { return humanize.CommafWithDigits(perSecond, 1) }
+
+func secondsText(seconds float64) string { return format.CompactDuration(progress.Duration(seconds)) }
 
 func topColumn(name string) render.Column[topRow] {
 	word := func(f func(topRow) string) render.Column[topRow] {
@@ -84,7 +115,7 @@ func topColumn(name string) render.Column[topRow] {
 			Order: func(a, b topRow) int { return cmp.Compare(f(b), f(a)) }} // descending
 	}
 
-	rate := func(f func(topRow) *float64) render.Column[topRow] {
+	measured := func(text func(float64) string, f func(topRow) *float64) render.Column[topRow] {
 		value := func(r topRow) float64 {
 			if v := f(r); v != nil {
 				return *v
@@ -92,12 +123,7 @@ func topColumn(name string) render.Column[topRow] {
 			return -1
 		}
 		return render.Column[topRow]{Name: name, Right: true,
-			Cell: func(r topRow) render.Cell {
-				if v := f(r); v != nil {
-					return render.Cell{Text: humanize.CommafWithDigits(*v, 1)}
-				}
-				return render.Cell{Text: "-", Tone: render.Faint}
-			},
+			Cell:  func(r topRow) render.Cell { return ifMeasured(f(r), text) },
 			Order: func(a, b topRow) int { return cmp.Compare(value(b), value(a)) }}
 	}
 
@@ -123,9 +149,11 @@ func topColumn(name string) render.Column[topRow] {
 		}
 		return c
 	case "PUB/S", "IN/S":
-		return rate(func(r topRow) *float64 { return r.InRate })
+		return measured(rateText, func(r topRow) *float64 { return r.InRate })
 	case "FIN/S":
-		return rate(func(r topRow) *float64 { return r.OutRate })
+		return measured(rateText, func(r topRow) *float64 { return r.OutRate })
+	case "OLDEST":
+		return measured(secondsText, func(r topRow) *float64 { return r.Oldest })
 	case "DEPTH":
 		return amount(func(r topRow) int64 { return r.Depth })
 	case "IN FLIGHT":
@@ -220,10 +248,14 @@ func topNSQDs(_ context.Context, _ *program, v *clusterinfo.View, r *rates) []to
 func topClients(ctx context.Context, p *program, v *clusterinfo.View, _ *rates) []topRow {
 	var rows []topRow
 	for _, c := range p.daemons.clients(ctx, v.Nodes, clusterinfo.StatsFilter{Clients: true}) {
-		rows = append(rows, topRow{Topic: c.Topic, Channel: c.Channel, Node: c.Node, Client: c.Client, Remote: c.Remote, State: "ok",
-			Ready: c.Ready, InFlight: c.InFlight, Finished: c.Finished, Requeued: c.Requeued})
+		rows = append(rows, c.topRow())
 	}
 	return rows
+}
+
+func (c clientRow) topRow() topRow {
+	return topRow{Topic: c.Topic, Channel: c.Channel, Node: c.Node, Client: c.Client, Remote: c.Remote, State: "ok",
+		Ready: c.Ready, InFlight: c.InFlight, Finished: c.Finished, Requeued: c.Requeued, OutRate: c.FinishRate, Oldest: c.Oldest}
 }
 
 // arrange returns the rows that satisfy keep, sorted by the column by and then by name.

@@ -234,7 +234,7 @@ func (s *screen) scroll(by int) {
 // View implements tea.Model.
 func (s *screen) View() tea.View {
 	var b bytes.Buffer
-	t := &render.Writer{Out: &b, Coloured: s.p.console.coloured()}
+	t := &render.Writer{Out: &b, Coloured: s.p.console.coloured(), Width: s.width}
 	list := s.list()
 
 	state := ""
@@ -244,7 +244,7 @@ func (s *screen) View() tea.View {
 	t.Line(render.Heading, "nsqctl top %s%s  %s", s.view.At.Format("15:04:05"), state, s.p.health.summary(s.view))
 	t.Line(render.Plain, "%s", s.tabs())
 
-	columns := append([]render.Column[topRow]{}, list.columns...)
+	columns := list.sortedBy(s.opts.sort)
 	arrow := "v"
 	if s.opts.reverse {
 		arrow = "^"

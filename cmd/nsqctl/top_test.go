@@ -10,6 +10,7 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
 )
 
@@ -255,5 +256,36 @@ func TestScreenRunsInBubbleTea(t *testing.T) {
 	keys.Close()
 	if err != nil || s.list().name != "channels" {
 		t.Errorf("exited with %v while showing %s, want no error and channels", err, s.list().name)
+	}
+}
+
+// The consumer "old" is on an nsqd that reports neither the age nor the rate.
+func TestSlowConsumerIsVisibleAt80Columns(t *testing.T) {
+	clients := []clientRow{
+		{Client: "fast", Oldest: new(0.012), FinishRate: new(48.5)},
+		{Client: "old"},
+		{Client: "billing-7d9f8-x2k4q", Oldest: new(49.7), FinishRate: new(0.5)},
+	}
+	var rows []topRow
+	for i := range clients {
+		c := &clients[i]
+		c.Topic, c.Channel, c.Remote, c.Node, c.InFlight = "orders", "billing", "10.20.30.40:51234", "nsq1.example.com:4151", 25
+		rows = append(rows, c.topRow())
+	}
+	var described bytes.Buffer
+	writeClients(&render.Writer{Out: &described, Width: 80}, clients)
+
+	s := newTestScreen(t, viewWith(time.Unix(1000, 0), tally{100, 10, 1}, tally{}))
+	s.Update(tea.WindowSizeMsg{Width: 80, Height: 10})
+	press(s, "4")
+	s.Update(listed{rows})
+
+	for text, want := range map[string]string{
+		described.String(): `(?s)OLDEST +FIN/S.*fast .* 12ms +48\.5.*old .* - +-.*x2k4q .* 49s +0\.5.*do not report OLDEST and FIN/S`,
+		s.View().Content:   `(?s)OLDESTv +FIN/S.*x2k4q .* 49s +0\.5.*fast .* 12ms +48\.5.*old .* - +-`,
+	} {
+		if !regexp.MustCompile(want).MatchString(text) || regexp.MustCompile(`.{81}`).MatchString(text) {
+			t.Errorf("got\n%s\nwant at most 80 columns that match %s", text, want)
+		}
 	}
 }

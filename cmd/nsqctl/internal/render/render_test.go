@@ -140,3 +140,24 @@ func TestCSVAppendsNewColumns(t *testing.T) {
 		t.Errorf("got %q, %v", &out, err)
 	}
 }
+
+func TestNarrowTerminalOmitsMinorColumnsFromTheRight(t *testing.T) {
+	var columns []Column[fruit]
+	for _, name := range []string{"aa", "BB", "cc", "DD"} {
+		columns = append(columns, Column[fruit]{Name: name, Minor: name >= "a", Cell: func(fruit) Cell { return Cell{Text: name} }})
+	}
+	for _, tt := range []struct {
+		width int
+		wide  bool
+		want  string
+	}{
+		{0, false, "aa  BB  cc  DD"}, {14, false, "aa  BB  cc  DD"}, {13, false, "aa  BB  DD"}, {10, false, "aa  BB  DD"},
+		{9, false, "BB  DD"}, {1, false, "BB  DD"}, {1, true, "aa  BB  cc  DD"},
+	} {
+		var b bytes.Buffer
+		Table(&Writer{Out: &b, Width: tt.width, Wide: tt.wide}, columns, fruits[:1])
+		if want := strings.Repeat(tt.want+"\n", 2); b.String() != want {
+			t.Errorf("width %d, wide %v: got %q, want %q", tt.width, tt.wide, b.String(), want)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package render
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"charm.land/lipgloss/v2"
@@ -45,6 +46,7 @@ type Column[T any] struct {
 	Name  string
 	Right bool // right-aligned, for numbers
 	Wide  bool // for -o wide only
+	Minor bool // omitted, from the right, while the table is wider than the terminal; -o wide keeps it
 	Prose bool // plain cells are wrapped like Writer.Prose; for the last column only
 	Cell  func(T) Cell
 	Order func(a, b T) int // compares rows by this column; nil if it is not sortable
@@ -94,6 +96,8 @@ func (w *Writer) wrap(tone Tone, prefix, text string) string {
 // Blank writes an empty line.
 func (w *Writer) Blank() { fmt.Fprintln(w.Out) }
 
+const columnGap = "  "
+
 // Table writes a header line and rows in aligned columns.
 func Table[T any](t *Writer, columns []Column[T], rows []T) {
 	lines := [][]Cell{nil}
@@ -122,6 +126,21 @@ func Table[T any](t *Writer, columns []Column[T], rows []T) {
 		}
 	}
 
+	excess := -len(columnGap) - t.Width
+	for _, width := range widths {
+		excess += width + len(columnGap)
+	}
+	fitsTerminal := t.Width > 0 && !t.Wide
+	for i := len(shown) - 1; i >= 0 && excess > 0 && fitsTerminal; i-- {
+		if shown[i].Minor {
+			excess -= widths[i] + len(columnGap)
+			shown, widths = slices.Delete(shown, i, i+1), slices.Delete(widths, i, i+1)
+			for j := range lines {
+				lines[j] = slices.Delete(lines[j], i, i+1)
+			}
+		}
+	}
+
 	for _, line := range lines {
 		var b strings.Builder
 		for i, c := range line {
@@ -139,7 +158,7 @@ func Table[T any](t *Writer, columns []Column[T], rows []T) {
 				b.WriteString(word + space)
 			}
 			if i < len(line)-1 {
-				b.WriteString("  ")
+				b.WriteString(columnGap)
 			}
 		}
 		fmt.Fprintln(t.Out, strings.TrimRight(b.String(), " "))
