@@ -26,8 +26,11 @@ func newLatency(o *options.Options) *latency {
 	return &latency{opts: o, begun: time.Now(), halves: [2]*quantile.Stream{newStream(o), newStream(o)}}
 }
 
-// newStream returns an estimator for the configured percentiles.
+// newStream returns an estimator for the configured percentiles, or nil if there are none.
 func newStream(o *options.Options) *quantile.Stream {
+	if len(o.E2EPercentiles) == 0 {
+		return nil
+	}
 	targets := make(map[float64]float64)
 	for _, p := range o.E2EPercentiles {
 		targets[p] = min((1-p)/10+0.0001, 0.01)
