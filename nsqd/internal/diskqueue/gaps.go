@@ -89,6 +89,23 @@ func (q *Queue) saveGaps(first int64) error {
 	return nil
 }
 
+// isTorn reports whether a gap in the numbered segment is a torn write. An empty gap is the end of a truncated file.
+func (q *Queue) isTorn(number int64, gap span) bool {
+	q.mu.Lock()
+	i := q.indexLocked(number)
+	if gap.from == gap.to || i == len(q.segments) || q.segments[i].number != number {
+		q.mu.Unlock()
+		return false
+	}
+	s := q.segments[i]
+	q.mu.Unlock()
+
+	q.loadGaps(s)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return s.gaps.unsynced.covers(gap)
+}
+
 // noteGap records that a reader could not use a part of s, and returns the damage to report. Unless a crash
 // explains it, noteGap preserves that part, and counts the given number of messages if it was not known yet.
 func (q *Queue) noteGap(s *segment, gap span, messages int64, reason string) *Damage {

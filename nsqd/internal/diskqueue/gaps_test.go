@@ -47,6 +47,9 @@ func TestPowerFailuresAreNoCorruption(t *testing.T) {
 			mount := disk.Mount(alive)
 			q, err := openOn(mount, simdisk.Root, o)
 			must(t, err)
+			if damaged, err := q.Peek(Position{}, func(Position, []byte) bool { return true }); damaged || err != nil {
+				t.Fatalf("seed %d: Peek returned %t and %v, want no damage", seed, damaged, err)
+			}
 			for step := range 8 {
 				switch first := 1000*run + 100*step; random.IntN(4) {
 				case 0:

@@ -18,7 +18,8 @@ func (q *Queue) IsUnread(p Position) bool {
 // one message or 256 KiB. It omits messages that are put after it starts, and may include messages
 // that Next returns meanwhile.
 //
-// damaged reports that messages were skipped because a file is missing, truncated or corrupt.
+// damaged reports that messages were skipped because a file is missing, truncated or corrupt. A torn write
+// is no damage.
 func (q *Queue) Peek(from Position, visit func(at Position, message []byte) bool) (damaged bool, err error) {
 	q.mu.Lock()
 	tail := q.tailLocked()
@@ -83,7 +84,7 @@ func (q *Queue) peekSegment(start Position, end int64, visit func(Position, []by
 		if err != nil {
 			return false, damaged, err
 		}
-		damaged = damaged || !ok
+		damaged = damaged || (!ok && !q.isTorn(start.Segment, span{offset, next}))
 		if ok && !visit(Position{start.Segment, offset}, message) {
 			return true, damaged, nil
 		}

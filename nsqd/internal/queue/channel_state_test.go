@@ -231,6 +231,32 @@ func TestStateFileAppliesOnlyToItsOwnRecords(t *testing.T) {
 	}
 }
 
+func TestStateFileAppliesBehindATornWrite(t *testing.T) {
+	const frame = 32
+	for cause, want := range map[string][]string{"unsynced": nil, "corrupt": {"m0", "m2", "m3"}} {
+		t.Run(cause, func(t *testing.T) {
+			dir, segment := t.TempDir(), stateFixtureSegment()[:4*frame]
+			clear(segment[frame : 2*frame])
+			for name, content := range map[string][]byte{
+				"000000.dat":  segment,
+				"000000.gaps": fmt.Appendf(nil, `{"format":1,%q:[[32,64]]}`, cause),
+				"meta.dat":    []byte("3\n0,0\n0,128\n"),
+			} {
+				if err := os.WriteFile(filepath.Join(dir, "t:c.diskqueue."+name), content, 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			inLab(t, inDir(dir), func(l *lab) {
+				r := newDeliveryRig(l, 1)
+				r.consume(1, func(d Delivery) { r.req(d, time.Hour) })
+				r.consume(2, r.fin)
+				time.Sleep(3 * l.opts.SyncTimeout)
+				l.killed().wantBodies("t", "c", want...)
+			})
+		})
+	}
+}
+
 func stateFixtureSegment() (frames []byte) {
 	for _, n := range []int{0, 1, 2, 3, 4, 5, 3} {
 		frames = (&Message{ID: MessageID(fmt.Appendf(nil, "%016d", n+1)), Timestamp: 1, Body: fmt.Append(nil, "m", n)}).appendFrame(frames)
