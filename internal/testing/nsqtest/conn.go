@@ -1,6 +1,7 @@
 package nsqtest
 
 import (
+	"bytes"
 	"io"
 	"net"
 	"os"
@@ -48,7 +49,7 @@ func (c *conn) inbound() Route { return Route{c.peer.owner.host, c.owner.host} }
 
 // inbox holds data from the peer, optionally followed by EOF or a reset.
 type inbox struct {
-	bytes []byte
+	bytes bytes.Buffer
 	eof   bool // the peer has closed
 	reset bool // either side was killed; bytes are lost
 }
@@ -66,11 +67,9 @@ func (c *conn) Read(b []byte) (int, error) {
 			return 0, c.opError("read", os.ErrDeadlineExceeded)
 		case len(b) == 0:
 			return 0, nil
-		case len(c.arrived.bytes) > 0:
-			n := copy(b, c.arrived.bytes)
-			c.arrived.bytes = c.arrived.bytes[n:]
+		case c.arrived.bytes.Len() > 0:
 			c.peer.writes.Broadcast()
-			return n, nil
+			return c.arrived.bytes.Read(b)
 		case c.arrived.eof, c.deaf:
 			return 0, io.EOF
 		}
@@ -117,12 +116,12 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			if n == len(b) {
 				return n, nil
 			}
-			room := window - len(c.peer.arrived.bytes) - len(c.peer.transit.bytes)
+			room := window - c.peer.arrived.bytes.Len() - c.peer.transit.bytes.Len()
 			if m := min(room, len(b)-n); m > 0 && !c.peer.deaf {
 				if limit, ok := c.net.maxWrite[[2]string{hostOf(string(c.local)), hostOf(string(c.remote))}]; ok && m > limit {
 					c.peer.stalled = true
 				}
-				c.peer.transit.bytes = append(c.peer.transit.bytes, b[n:n+m]...)
+				c.peer.transit.bytes.Write(b[n : n+m])
 				c.peer.sentLocked(m)
 				n += m
 				continue
@@ -147,7 +146,7 @@ func (c *conn) sentLocked(n int) {
 	time.AfterFunc(d, func() {
 		c.net.mu.Lock()
 		defer c.net.mu.Unlock()
-		c.due = min(c.due+n, len(c.transit.bytes)) // a reset loses them
+		c.due = min(c.due+n, c.transit.bytes.Len()) // a reset loses them
 		c.arriveLocked()
 	})
 }
@@ -165,13 +164,13 @@ func (c *conn) arriveLocked() {
 	if (c.stalled && !c.transit.reset) || !c.net.connectsLocked(from, to) {
 		return
 	}
-	c.arrived.bytes = append(c.arrived.bytes, c.transit.bytes[:c.due]...)
-	c.transit.bytes = c.transit.bytes[c.due:]
+	c.arrived.bytes.Write(c.transit.bytes.Next(c.due))
 	c.due = 0
-	if len(c.transit.bytes) == 0 || c.transit.reset {
+	if c.transit.bytes.Len() == 0 || c.transit.reset {
 		c.arrived.eof = c.arrived.eof || c.transit.eof
 		c.arrived.reset = c.arrived.reset || c.transit.reset
-		c.transit = inbox{}
+		c.transit.bytes.Reset()
+		c.transit.eof, c.transit.reset = false, false
 	}
 	c.wakeLocked()
 }

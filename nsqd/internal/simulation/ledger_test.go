@@ -75,8 +75,10 @@ var filler = func() []byte {
 // serialSize is the size of the serial number at the start of a body.
 const serialSize = 8
 
-func (m *message) body() []byte {
-	return append(binary.BigEndian.AppendUint64(nil, ^uint64(m.serial)), m.filling()...)
+func (m *message) body() []byte { return m.appendBody(nil) }
+
+func (m *message) appendBody(b []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(b, ^uint64(m.serial)), m.filling()...)
 }
 
 // filling returns the body after the serial number.

@@ -41,16 +41,25 @@ func (c *publication) String() string {
 
 // encode returns the command in protocol V2.
 func (c *publication) encode() []byte {
-	line, body := c.verb()+" "+c.topic, c.messages[0].body()
+	line := c.verb() + " " + c.topic
 	if c.delay > 0 {
 		line += fmt.Sprint(" ", c.delay.Milliseconds())
-	} else if len(c.messages) > 1 {
-		body = binary.BigEndian.AppendUint32(nil, uint32(len(c.messages)))
-		for _, m := range c.messages {
-			body = appendSized(body, m.body())
-		}
 	}
-	return appendSized([]byte(line+"\n"), body)
+	if len(c.messages) == 1 {
+		return appendSized([]byte(line+"\n"), c.messages[0].body())
+	}
+
+	size := 4
+	for _, m := range c.messages {
+		size += 4 + serialSize + m.size
+	}
+	b := append(make([]byte, 0, len(line)+5+size), line+"\n"...)
+	b = binary.BigEndian.AppendUint32(b, uint32(size))
+	b = binary.BigEndian.AppendUint32(b, uint32(len(c.messages)))
+	for _, m := range c.messages {
+		b = m.appendBody(binary.BigEndian.AppendUint32(b, uint32(serialSize+m.size)))
+	}
+	return b
 }
 
 func appendSized(b, data []byte) []byte {
