@@ -21,7 +21,7 @@
 // deploy/production, and a sixth those of the packages. A third of the seeds have memory pressure, which follows
 // the simulated clock. A disk has a size, and can be slow, hang, fail, corrupt blocks and lose unsynced writes,
 // also in some or all blocks of the kernel's writeback.
-// A fault that destroys data waits until the last one is repaired; all others overlap.
+// A fault that destroys data waits until the last one is repaired; all others overlap, including failing fsyncs.
 // Many faults aim at a host that is catching up or importing, because these states are brief.
 //
 // Mixed faults excuse most duplicates, so a fifth of the production seeds have only graceful stops and excuse

@@ -266,10 +266,6 @@ func (h *host) faultOf(c simdisk.Condition) fault {
 
 func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 	return func(w *world, h *host, rng *rand.Rand) bool {
-		failsFsyncs := c != simdisk.Slow && c != simdisk.Hanging
-		if failsFsyncs && !w.awaitSyncedCopies() {
-			return false
-		}
 		if !h.set(&h.diskFault, true) {
 			return false
 		}
@@ -278,11 +274,8 @@ func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 		d := h.currentDisk()
 		w.disturb()
 		d.SetCondition(c)
-		if failsFsyncs {
+		if c != simdisk.Slow && c != simdisk.Hanging {
 			h.set(&h.failedDisk, true)
-		}
-		if failsFsyncs && w.SyncEvery > 1 {
-			h.lostCopies.Store(new(time.Now()))
 		}
 		if c == simdisk.Unreadable {
 			h.set(&h.failedReads, true)
@@ -291,15 +284,6 @@ func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 		d.SetCondition(simdisk.Working)
 		return true
 	}
-}
-
-// awaitSyncedCopies waits until the replicas have synced the messages that a recent data loss has left only to them. A
-// failed fsync would destroy those, and replication covers one failure at a time. It returns false if the faults end.
-func (w *world) awaitSyncedCopies() bool {
-	w.mu.Lock()
-	wait := time.Until(w.dataLoss.Add(syncTimeout))
-	w.mu.Unlock()
-	return w.SyncEvery == 1 || wait <= 0 || ctxtime.Sleep(w.faulty, wait)
 }
 
 // loseWriteback fails the kernel's own writes of some or all unsynced pages, and soon evicts those pages.
@@ -416,8 +400,7 @@ func (w *world) resetConnections(h *host, _ *rand.Rand) bool {
 
 // beginDataLoss reports whether a fault may destroy data on the host's disk now, and records that it does.
 func (w *world) beginDataLoss(h *host, f fault, what string) bool {
-	unrepaired := slices.ContainsFunc(w.hosts, func(other *host) bool { return other != h && other.lostCopies.Load() != nil })
-	if !h.replicates || h.is(&h.retired) || unrepaired || !w.ledger.beginDataLoss(h) {
+	if !h.replicates || h.is(&h.retired) || !w.ledger.beginDataLoss(h) {
 		return false
 	}
 	h.faultUntilRepaired(f)

@@ -40,9 +40,6 @@ type host struct {
 
 	started, compacted atomic.Pointer[time.Time] // the last start, and the end of the last compaction; may be nil
 
-	// lostCopies is when failing fsyncs began to destroy the unsynced part of its copies. It is nil after the repair.
-	lostCopies atomic.Pointer[time.Time]
-
 	stored, committed horizon  // a crash and a power failure undo no earlier response
 	observed          *process // belongs to observeHorizons
 	bypassed          int      // the messages that noteBypass has visited; guarded by ledger.mu

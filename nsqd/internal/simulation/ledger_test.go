@@ -23,6 +23,8 @@ type ledger struct {
 	torn []*host
 	// degraded is set from a fault that destroys data until all messages have two copies again.
 	degraded bool
+	// destroyed is the host whose data a fault has destroyed, while degraded is set. It may be nil.
+	destroyed *host
 }
 
 // A message is one published body.
@@ -45,6 +47,7 @@ type message struct {
 	protected     bool // it has had two copies
 	released      bool // its second copy was released since
 	durable       bool // each of its copies was synced
+	copyFailed    bool // see noteFailedCopies
 	mayNeedRepair bool // a fault may have left it only on the replica
 	fates         map[channel]*fate
 }
@@ -140,10 +143,10 @@ func (l *ledger) excuseBody(why limit, c channel, body []byte) {
 func (l *ledger) noteProtected(before time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.degraded = false
+	l.degraded, l.destroyed = false, nil
 	for _, m := range l.messages {
 		if m.origin.replicates && m.acknowledgedIn(time.Time{}, before) {
-			m.protected, m.released = true, false
+			m.protected, m.released, m.copyFailed = true, false, false
 		}
 	}
 }

@@ -24,6 +24,7 @@ const (
 	unsynced     limit = "not synced"
 	oneCopy      limit = "acknowledged with one copy"
 	releasedCopy limit = "copy released"
+	failedCopy   limit = "failed fsync of the copy, and loss of the original"
 
 	// These permit a damaged, repeated or early delivery.
 	tornBody     limit = "torn body"
@@ -74,6 +75,7 @@ var documented = map[limit]struct{ page, heading string }{
 	unsynced:       {storagePage, "Lost messages"},
 	oneCopy:        {guaranteesPage, "Durability"},
 	releasedCopy:   {"reference/replication.md", "Disk space"},
+	failedCopy:     {storagePage, "Failing or hung disks"},
 	tornBody:       {storagePage, "Other effects of a power failure"},
 	repeated:       {guaranteesPage, "Duplicates"},
 	inFlight:       {guaranteesPage, "Duplicates"},
@@ -186,7 +188,8 @@ func (l *ledger) beginDataLoss(h *host) (permitted bool) {
 	if l.degraded {
 		return false
 	}
-	l.degraded = true
+	l.degraded, l.destroyed = true, h
+	l.excuseLocked(failedCopy, func(m *message, _ channel) bool { return held(m) && m.copyFailed })
 	l.excuseLocked(oneCopy, func(m *message, _ channel) bool { return held(m) && !m.protected })
 	l.excuseLocked(releasedCopy, func(m *message, _ channel) bool { return held(m) && m.released })
 	return true
@@ -204,7 +207,7 @@ func (l *ledger) notePowerLoss(h *host, replicaSurvives bool) {
 	covered := replicaSurvives && !l.degraded
 	l.degraded = true
 	l.excuseLocked(unsynced, func(m *message, _ channel) bool {
-		onReplica := covered && m.protected && !m.released
+		onReplica := covered && m.protected && !m.released && !m.copyFailed
 		return held(m) && !m.durable && !onReplica
 	})
 	for _, m := range l.messages {
@@ -223,6 +226,19 @@ func (l *ledger) noteReleased(primary *host) {
 	for _, m := range l.messages {
 		m.released = m.released || held(m)
 	}
+}
+
+// noteFailedCopies records that a replica without --sync-every=1 has failed to sync the messages, which it has already
+// acknowledged. They may be lost if a fault destroys their originals too, before replication is in sync again.
+func (l *ledger) noteFailedCopies(messages []*message) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range messages {
+		m.copyFailed = true
+	}
+	l.excuseLocked(failedCopy, func(m *message, _ channel) bool {
+		return m.copyFailed && l.degraded && (m.mayBeOn(l.destroyed) || m.mayNeedRepair)
+	})
 }
 
 // noteFlushed records that a graceful shutdown has synced all messages of a host without replication.

@@ -76,6 +76,7 @@ func (f *watchedFile) Sync() error {
 		}
 	}
 
+	w := f.p.host.w
 	covered, end := f.p.host.writes.beginSync(f.Name())
 
 	err := f.File.Sync()
@@ -84,7 +85,9 @@ func (f *watchedFile) Sync() error {
 		end()
 	}
 	if err == nil || errors.Is(err, simdisk.ErrEarlierWrite) {
-		f.p.host.w.ledger.noteSynced(f.p.host, covered)
+		w.ledger.noteSynced(f.p.host, covered)
+	} else if f.p.alive.Err() == nil && w.SyncEvery > 1 && strings.Contains(f.Name(), "/replicas/") {
+		w.ledger.noteFailedCopies(covered)
 	}
 	return err
 }

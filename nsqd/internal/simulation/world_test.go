@@ -191,9 +191,6 @@ func (w *world) observe() {
 			w.ledger.noteProtected(time.Now())
 			for _, h := range w.hosts {
 				h.noteStopped("")
-				if at := h.lostCopies.Load(); at != nil && time.Since(*at) > syncTimeout { // a replica notices it at its next sync
-					h.lostCopies.CompareAndSwap(at, nil)
-				}
 				if since := time.Now().Add(-syncTimeout); exposed.Before(since) && calmSince.Before(since) && !h.is(&h.retired) {
 					h.set(&h.detectsTears, h.replicates && w.SyncEvery > 1)
 				}
