@@ -27,13 +27,25 @@ func (l *attemptLimit) requeued(now time.Duration, attempts uint16) {
 	}
 }
 
-// finished records the finish of a message with that attempt count, and reports whether it was discarded.
-func (l *attemptLimit) finished(attempts uint16) (discarded bool) {
+// A finishKind is what a finish shows about the consumer's handler.
+type finishKind int8
+
+const (
+	processed finishKind = iota
+	discarded
+	doubtful // the first discard at a higher limit than the default, or a recovery
+)
+
+// finished records the finish of a message with that attempt count.
+func (l *attemptLimit) finished(attempts uint16) finishKind {
 	if attempts <= clientAttempts || attempts <= l.highest {
-		return false
+		return processed
 	}
 	l.exceeded = true
-	return l.highest <= clientAttempts || l.confirmed
+	if l.highest <= clientAttempts || l.confirmed {
+		return discarded
+	}
+	return doubtful
 }
 
 // unconfirmedFor is how long discards count if no failure follows them. It lets alerts report a discarded batch.

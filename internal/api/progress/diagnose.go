@@ -135,7 +135,7 @@ func (s *State) Diagnose() (Trouble, time.Duration) {
 // effects: consumers that crash or fail also cause a loss, a growing backlog and a delay.
 func (s *State) diagnose() (Trouble, float64) {
 	served := s.served()
-	losing := s.exceededBy(s.Result)
+	losing := s.losing()
 
 	// Each dead letter would end and restart a run of requeues, so the loss decides once it is known.
 	discardsAccepted := s.Result.Discarded > 0 && s.AcceptedLoss() == 100
@@ -212,17 +212,17 @@ func (s *State) requeuesAll() bool {
 }
 
 // Discarding reports whether the loss exceeds its limit because client libraries discard failed messages.
-func (s *State) Discarding() bool { return s.exceededBy(s.Result) && s.Result.MostlyDiscarded() }
+func (s *State) Discarding() bool { return s.losing() && s.Result.MostlyDiscarded() }
 
 // WaitAccepted reports whether a policy sets the channel's delay limit, and both outcomes are within their
 // limits. Its messages may then wait for a scheduled consumer, or behind a long job.
 func (s *State) WaitAccepted() bool {
-	return s.DelayLimit > 0 && !s.delayed() && !s.exceededBy(s.Result)
+	return s.DelayLimit > 0 && !s.delayed() && !s.losing()
 }
 
 // Starved reports whether the trouble NotReady does harm even if the consumers serve other nsqds meanwhile.
 func (s *State) Starved() bool {
-	return s.stalledFor() >= starvedFor || s.delayed() || s.exceededBy(s.Result)
+	return s.stalledFor() >= starvedFor || s.delayed() || s.losing()
 }
 
 // Receiving reports whether a consumer is ready for messages, or has finished some recently.
@@ -265,6 +265,9 @@ func (s *State) delayed() bool {
 	limit := s.AcceptedDelay()
 	return limit > 0 && !s.TopicPaused && (s.Overdue || s.DelayDuration() > limit)
 }
+
+// losing reports whether the channel's loss is a problem.
+func (s *State) losing() bool { return s.Losing || s.exceededBy(s.Result) }
 
 // UnattendedFor returns for how many seconds messages have been ready without a consumer.
 func (s *State) UnattendedFor() float64 {

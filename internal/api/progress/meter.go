@@ -62,6 +62,7 @@ type Meter struct {
 	suspicion   suspicion
 
 	results                   results
+	loss                      lossHold
 	failures                  failureStreak
 	successes                 successStreak
 	exceededLimit, exceededAt time.Duration // the delay limit while the channel is overdue, and its last violation
@@ -153,17 +154,19 @@ func (m *Meter) Finished(now time.Duration, n int, attempts uint16) {
 	}
 	m.now.finished += uint32(n)
 	m.finished, m.lastFinish = true, now
-	if m.limit.finished(attempts) {
+	switch m.limit.finished(attempts) {
+	case discarded:
 		m.now.discarded += uint32(n)
 		m.suspicion.discarded(now, attempts)
-		return
+	case doubtful: // it is no loss, but only the next messages can show a recovery
+	case processed:
+		m.answers <<= n
+		if attempts > 1 || uint8(m.answers) == 0 {
+			m.unresolved = false
+		}
+		m.finishedAttempts = attempts
+		m.Cleared()
 	}
-	m.answers <<= n
-	if attempts > 1 || uint8(m.answers) == 0 {
-		m.unresolved = false
-	}
-	m.finishedAttempts = attempts
-	m.Cleared()
 }
 
 // Cleared forgets the failures since the last finish, because their messages are gone.
@@ -303,6 +306,7 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 		c.Retrying = m.failedAttempts < m.finishedAttempts
 	}
 	c.Result = m.readResult(now, c)
+	c.Losing = m.loss.update(now, max(m.lastRequeue, m.successes.began), c.Result, c.AcceptedLoss())
 	c.DiscardsTimedOut = c.Result.Discarded > 0 && m.limit.highest < clientAttempts
 	if c.OldestAge > 0 {
 		c.LatestRequeues = bits.OnesCount16(m.answers)
@@ -318,11 +322,12 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 	}
 }
 
-// ReadUnresolved sets s.Unresolved. All other fields of s must be set.
-func (m *Meter) ReadUnresolved(now time.Duration, s *State) {
-	empty := s.Depth+s.InFlight+s.Deferred == 0
+// ReadUnresolved sets s.Unresolved. All other fields of s must be set. retries states whether the channel still
+// has a message whose delivery has failed.
+func (m *Meter) ReadUnresolved(now time.Duration, s *State, retries bool) {
+	recentlyLost := s.Result.Lost() > 0 && now-m.lastRequeue <= Duration(noneFinished)
 	switch {
-	case s.Paused, !s.served(), empty && (s.Result.Lost() == 0 || now-m.lastRequeue > Duration(noneFinished)):
+	case s.Paused, !s.served(), !retries && !recentlyLost:
 		m.unresolved = false
 	case now-m.lastRequeue > shortWindow: // the longest requeue delay of go-nsq
 		m.unresolved = false

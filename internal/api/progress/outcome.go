@@ -38,6 +38,9 @@ const (
 	// overdueHold is how long a delay must stay within its limit, unless it halves. The delay falls with
 	// every finished batch, so it crosses the limit many times while it rises.
 	overdueHold = 5 * time.Minute
+	// lossQuiet is how long requeues and losses must stop to end a lossHold. It exceeds the longest backoff of
+	// go-nsq and pynsq.
+	lossQuiet = 5 * time.Minute
 )
 
 // Limits are the outcomes that a channel's policies accept.
@@ -176,7 +179,8 @@ func (h results) read(now, at time.Duration, current *counts, delayLimit time.Du
 func (m *Meter) readResult(now time.Duration, c *Channel) Result {
 	at := m.next - step
 	r := m.results.read(now, at, m.now, c.AcceptedDelay())
-	if c.exceededBy(r) && c.AcceptedLoss() > 0 && m.now.result().Lost() == 0 && m.successes.repaired(now, c.DelayDuration()) {
+	reported := c.exceededBy(r) || now < m.loss.until
+	if reported && c.AcceptedLoss() > 0 && m.now.result().Lost() == 0 && m.successes.repaired(now, c.DelayDuration()) {
 		m.results = results{{m.successes.began, Result{Finished: m.successes.finished}}}
 		return m.results.read(now, at, m.now, c.AcceptedDelay())
 	}
@@ -192,8 +196,31 @@ func (m *Meter) readResult(now time.Duration, c *Channel) Result {
 // exceededBy reports whether the loss of r is not accepted.
 func (l Limits) exceededBy(r Result) bool { return r.exceeds(l.AcceptedLoss()) }
 
+// A lossHold keeps a loss reported while its cause lasts. The loss falls with every success, so it crosses its
+// limit many times while it rises.
+type lossHold struct {
+	limit int // percent
+	until time.Duration
+}
+
+// update takes the result at now and the time of the last requeue or loss, and returns Channel.Losing. Few
+// lost messages cannot begin the problem, but they prolong it, because a slow channel has few in its windows.
+func (h *lossHold) update(now, lastFailure time.Duration, r Result, limit int) bool {
+	lost, accepted := 100*r.Lost(), uint64(limit)*(r.Finished+r.Removed)
+	causeLasts := now-lastFailure < lossQuiet && 2*lost > accepted
+	held := now < h.until && limit == h.limit && causeLasts
+	switch {
+	case r.exceeds(limit), held && lost > accepted:
+		*h = lossHold{limit, now + shortWindow}
+	case !held:
+		*h = lossHold{}
+	}
+	return now < h.until
+}
+
 // Redriven records that n dead letters have returned to the channel. They no longer count as removed.
 func (m *Meter) Redriven(n int) {
+	m.loss = lossHold{}
 	left := uint64(n)
 	take := func(removed uint64) uint64 {
 		taken := min(left, removed)

@@ -50,6 +50,66 @@ func TestLossAtOneMessageAMinute(t *testing.T) {
 	}
 }
 
+func TestLossHold(t *testing.T) {
+	lost := func(removed, of uint64) Result { return Result{Removed: removed, Finished: of - removed} }
+	type reading struct {
+		after, quiet time.Duration // since the previous reading, and since the last failure
+		result       Result
+		limit        int
+		want         bool
+	}
+	exceeded := reading{time.Hour, 0, lost(11, 100), 10, true}
+	for name, readings := range map[string][]reading{
+		"a loss at the limit begins nothing": {{time.Hour, 0, lost(10, 100), 10, false}},
+		"few messages begin nothing":         {{time.Hour, 0, lost(3, 20), 10, false}},
+		"a loss within the limit ends it late": {exceeded,
+			{shortWindow - time.Second, 0, lost(6, 100), 10, true}, {time.Second, 0, lost(6, 100), 10, false}},
+		"few messages prolong it": {exceeded,
+			{10 * time.Minute, 0, lost(3, 20), 10, true}, {10 * time.Minute, 0, lost(2, 20), 10, true}},
+		"half of the limit ends it for good": {exceeded,
+			{time.Second, 0, lost(5, 100), 10, false}, {time.Second, 0, lost(9, 100), 10, false}},
+		"the end of the failures ends it": {exceeded, {lossQuiet, lossQuiet, lost(3, 20), 10, false}},
+		"a higher limit ends it":          {exceeded, {time.Second, 0, lost(11, 100), 15, false}},
+	} {
+		var hold lossHold
+		var now time.Duration
+		for i, r := range readings {
+			now += r.after
+			if got := hold.update(now, now-r.quiet, r.result, r.limit); got != r.want {
+				t.Errorf("%s: reading %d: got %t, want %t", name, i, got, r.want)
+			}
+		}
+	}
+}
+
+func TestARedriveOrARepairEndsAHeldLoss(t *testing.T) {
+	for _, tt := range []struct {
+		name                string
+		redriven, published int
+		want                Trouble
+	}{{"neither", 0, 0, HighLoss}, {"redrive", 1, 0, None}, {"repair", 0, 20, None}} {
+		m := NewMeter(0)
+		read := func(now time.Duration) Trouble {
+			m.Advance(now, 0)
+			s := State{Consumers: 1}
+			m.Read(now, time.Unix(1, 0).Add(now), &s.Channel)
+			trouble, _ := s.Diagnose()
+			return trouble
+		}
+		m.Finished(0, 89, 1)
+		m.Removed(11)
+		before := read(step)
+		m.Published(tt.published)
+		m.Finished(step, 20, 1)
+		if tt.redriven > 0 {
+			m.Redriven(tt.redriven)
+		}
+		if after := read(2 * time.Minute); before != HighLoss || after != tt.want {
+			t.Errorf("%s: got %q and then %q, want %q and then %q", tt.name, before, after, HighLoss, tt.want)
+		}
+	}
+}
+
 func TestRemovalsAreReportedForAnHour(t *testing.T) {
 	var status policy.Status
 	status.Expired.Add(1, 1000)

@@ -34,6 +34,9 @@ type Channel struct {
 	// limit for five minutes or has fallen to half of it.
 	Overdue bool   `json:"overdue,omitempty"`
 	Result  Result `json:"result,omitzero"`
+	// Losing is true from a reading at which the loss exceeds its limit, until the lost share has been within
+	// the limit for 15 minutes or has fallen to half of it, or until no message was requeued or lost for five.
+	Losing bool `json:"losing,omitempty"`
 	Limits
 
 	Finished uint64 `json:"finish_count,omitempty"`
@@ -67,7 +70,8 @@ type Channel struct {
 	// messages are ready.
 	LatestRequeues int `json:"latest_requeues,omitempty"`
 	// Unresolved is true from a reading at which the consumers were failing, until a retry succeeds, eight
-	// messages in a row succeed, or the requeues stop. A fault that spares some messages thus stays reported.
+	// messages in a row succeed, the requeues stop, or the failed messages are gone. A fault that spares some
+	// messages thus stays reported.
 	Unresolved bool `json:"unresolved,omitempty"`
 	// DiscardsTimedOut is true if timeouts, and not requeues, used up the attempts of the discarded messages.
 	DiscardsTimedOut bool `json:"discards_timed_out,omitempty"`

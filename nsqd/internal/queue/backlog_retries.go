@@ -52,9 +52,12 @@ func (r *retries) failed(m *Message) {
 	}
 }
 
+// empty reports whether no message is recorded.
+func (r *retries) empty() bool { return r.published.Len()+r.scheduled.Len() == 0 }
+
 // remove forgets a message that has left the channel.
 func (r *retries) remove(id *MessageID) {
-	if r.published.Len()+r.scheduled.Len() > 0 && string(id[:]) <= string(r.newest[:]) {
+	if !r.empty() && string(id[:]) <= string(r.newest[:]) {
 		key := idset.Key(*id)
 		r.published.Set(key, 0)
 		r.scheduled.Set(key, 0)

@@ -149,7 +149,7 @@ func TestVerdictFollowsTheHandler(t *testing.T) {
 	const breaks, repair, end = 30 * 60, 100 * 60, 190 * 60 // seconds
 	inLab(t, func(o *options.Options) { o.SyncEvery, o.SyncTimeout = math.MaxInt32, 1000*time.Hour }, func(l *lab) {
 		l.checkDiskRarely()
-		routes, all := l.Server.Routes(), generateApplications(l, seeded.Pinned(*outcomeSeed, 2))
+		routes, all := l.Server.Routes(), generateApplications(l, seeded.Rand(l.T, 0, 2))
 		for second := range end {
 			broken := breaks <= second && second < repair
 			for _, a := range all {
@@ -260,6 +260,33 @@ func TestVerdictOfAQuietChannel(t *testing.T) {
 				}
 			}
 			s.want(0)
+		},
+		"the first discard at a higher limit does not end the alarm": func(s scene) {
+			s.maxAttempts, s.requeueDelay, s.every = 10, time.Second, 20
+			for second := range 300 {
+				s.step(s.l.T, second, true, false)
+				if second < 30 {
+					time.Sleep(time.Second)
+					synctest.Wait()
+				} else {
+					s.want(time.Second, "consumers-fail")
+				}
+			}
+		},
+		"the alarm ends when the only failed message is a dead letter": func(s scene) {
+			s.l.setPolicies(policy.Policy{Selector: selector, MaxAttempts: 2, DeadLetterTopic: "dead"})
+			s.requeueDelay = time.Minute
+			s.publish(1)
+			s.step(s.l.T, 1, true, false)
+			s.want(61 * time.Second)
+			s.step(s.l.T, 1, true, false)
+			s.publish(2)
+			held := s.target.take(s.co, nil)[0].ID
+			s.want(time.Minute, "consumers-fail")
+			s.target.finish(s.co, []MessageID{held}, func(_ MessageID, err error) { s.l.T.Fatal(err) })
+			s.target.take(s.co, nil)
+			s.want(time.Second, "consumers-fail")
+			s.want(time.Minute)
 		},
 		"repeated discards stay reported": func(s scene) {
 			s.maxAttempts = 5

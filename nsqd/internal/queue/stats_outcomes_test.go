@@ -2,7 +2,6 @@ package queue
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -171,12 +170,17 @@ func (s *service) answer(m Delivery) {
 	}
 }
 
+// lossResolution is the documented resolution of the loss windows.
+const lossResolution = 3 * time.Minute
+
 func (s *service) depart(j *job, removed, acceptable bool) {
 	s.jobs = slices.DeleteFunc(s.jobs, func(other *job) bool { return other == j })
 	s.departures = append(s.departures, departure{time.Now(), removed, !acceptable})
-	if !removed {
+	// The rest of a batch that has just lost messages shows no recovery; see "Loss windows" in the manual.
+	sameBatch := !j.due.Add(-s.producer.delay).After(s.lost) && time.Since(s.lost) < lossResolution
+	if !removed && !sameBatch {
 		s.finished++
-	} else if !acceptable {
+	} else if removed && !acceptable {
 		s.finished, s.lost = 0, time.Now()
 	}
 }
@@ -254,12 +258,8 @@ func TestOutcomesMatchLedger(t *testing.T) {
 		o.MemQueueSize = 30 // small batches stay in memory, and large ones overflow to disk
 		o.SyncEvery, o.SyncTimeout = math.MaxInt32, 1000*time.Hour
 	}
-	inLab(t, change, func(l *lab) { runServices(l, generateServices(l, seeded.Pinned(*outcomeSeed, 1))) })
+	inLab(t, change, func(l *lab) { runServices(l, generateServices(l, seeded.Rand(l.T, 0, 1))) })
 }
-
-// outcomeSeed ignores the seed of the run. The health rules are heuristics, and meet these tests' expectations only for
-// some workloads. For example, an alarm pauses after a client library's first discard if messages are frequent.
-var outcomeSeed = flag.Uint64("outcome-seed", 0, "selects the workloads of the tests that compare the health verdict with a ledger")
 
 const simulatedMinutes = 52 * 60
 

@@ -145,7 +145,7 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 			s.Depth = c.backlog.depthLocked()
 		}
 		s.Deferred = c.unfinishedLocked() - s.Depth - s.InFlight
-		m.ReadUnresolved(time.Duration(now), &s)
+		m.ReadUnresolved(time.Duration(now), &s, !c.backlog.retries.empty() && c.unfinishedLocked() > 0)
 		return s.Channel
 	}
 	return p

@@ -36,6 +36,8 @@ const (
 
 var faults = []behaviour{absent, requeuingAll, hanging, backingOff, crashing, overloaded, oversized}
 
+const messageTimeout = 10 * time.Second
+
 // A ledger is the test's own record of a workload. It uses none of nsqd's measurements.
 type ledger struct {
 	unfinished   int
@@ -71,7 +73,7 @@ func (w *workload) setConsumers(n int) {
 		w.consumers = w.consumers[1:]
 	}
 	for len(w.consumers) < n {
-		co := &Consumer{timeout: int64(10 * time.Second), wake: make(chan struct{}, 1), describe: func() stats.Client { return stats.Client{} }}
+		co := &Consumer{timeout: int64(messageTimeout), wake: make(chan struct{}, 1), describe: func() stats.Client { return stats.Client{} }}
 		if err := w.target.subscribe(co, 0); err != nil {
 			w.T.Fatal(err)
 		}
@@ -185,7 +187,7 @@ func TestVerdictMatchesLedger(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inLab(t, func(o *options.Options) { o.MaxMsgSize = 10 }, func(l *lab) {
 				l.checkDiskRarely()
-				r := seeded.Pinned(seed, *outcomeSeed)
+				r := seeded.Rand(t, seed, 0)
 				w := &workload{lab: l, rand: r, routes: l.Server.Routes(), rate: 2 + r.IntN(10), period: []int{1, 1, 7, 20}[r.IntN(4)],
 					retries: r.Float64() / 5, retryDelay: time.Duration(r.IntN(3)) * 2 * time.Second}
 				topic, err := l.Topic("t")
@@ -224,8 +226,11 @@ func (w *workload) verify(phases []behaviour) {
 			if b == absent { // the delay limit governs a channel without consumers
 				detection = time.Minute + 10*time.Second
 			}
+			// The manual's limit: an upstream nsqd does not report a hung consumer, so the estimate needs 10 timeouts.
+			// The two consumers cause them in 50 seconds.
+			estimateDue := b != hanging || time.Since(w.progressed) > 5*messageTimeout+time.Second
 			switch stuck := time.Since(w.progressed) > detection; {
-			case stuck && (alarms == nil || estimated == nil):
+			case stuck && (alarms == nil || (estimateDue && estimated == nil)):
 				wrong = "no alarm while the channel is stuck"
 			case w.refused >= 10 && !slices.Contains(alarms, "publishes-refused"):
 				wrong = "no alarm while publishing fails"
