@@ -80,7 +80,7 @@ var layers = map[string][][]string{
 		{"internal/metrics", "internal/security", "internal/testkit"},
 		{"internal/replica"},
 		{"internal/replica/internal/storage"},
-		{"internal/replica/internal/peernet", "internal/presence", "internal/wal"},
+		{"internal/replica/internal/peernet", "internal/presence", "internal/waiting", "internal/wal"},
 	},
 	"nsqd": {
 		{"."},

@@ -25,6 +25,7 @@
 //	security     roles, and TLS for clients
 //	metrics      Prometheus metrics
 //	presence     running and absent nsqds, losses and failovers, as the registry shows them
+//	waiting      the topics for which consumers have recently found no nsqd
 //	policies     the conversion of queue policies from and to their stored form
 //	liveness     the rules that decide whether an nsqd is gone
 //	cadence      the alignment of periodic timers, so that they share wake-ups

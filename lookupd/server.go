@@ -299,7 +299,7 @@ func (s *Server) serveSessions() error {
 // serveHTTP starts serving HTTP clients.
 func (s *Server) serveHTTP() error {
 	server := api.NewServer(s.requests, api.Config{
-		Registry: s.member, Member: s.member, Sessions: s.sessions, Rules: s.rules, Metrics: s.metrics, Log: s.log,
+		Registry: s.member, Member: s.member, Sessions: s.sessions, Waiting: s.member.Waiting(), Rules: s.rules, Metrics: s.metrics, Log: s.log,
 		TombstoneLifetime: s.opts.TombstoneLifetime, MutationTimeout: s.minTimeout,
 		ConnectionsFull: s.tcp.Full, CompleteStatus: s.completeStatus, AccessReport: s.accessReport,
 	})

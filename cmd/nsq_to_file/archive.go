@@ -73,12 +73,12 @@ func (a *archive) run(ctx context.Context, hup <-chan os.Signal) error {
 // ctx is canceled.
 //
 // A blocking query would find a topic too early. The archive would become its first channel and take
-// the backlog from the topic's own consumers, and it would keep every short-lived ephemeral topic alive.
+// the backlog from consumers that start later, and it would keep every short-lived ephemeral topic alive.
 func (a *archive) poll(ctx context.Context, topics chan<- []string) {
 	refresh := time.NewTicker(a.opts.topicRefresh)
 	defer refresh.Stop()
 	for {
-		names, err := a.opts.source.Client().Topics(ctx, a.opts.source.Lookupds)
+		names, err := a.opts.source.Client().PollTopics(ctx, a.opts.source.Lookupds, a.opts.topicPattern, a.opts.channel)
 		if _, partial := errors.AsType[*clusterinfo.PartialError](err); err != nil && !partial && ctx.Err() == nil {
 			a.log.Error("cannot get the list of topics from nsqlookupd", "err", err)
 		}

@@ -47,8 +47,22 @@ func joinPort(host string, port int) string {
 
 // Topics returns the sorted names of all topics registered with any of lookupds.
 func (c *Client) Topics(ctx context.Context, lookupds []string) ([]string, error) {
+	return c.topics(ctx, lookupds, nil)
+}
+
+// PollTopics is Topics for a client that will consume the topics that match a regular expression. New topics then
+// retain their first messages for its channel.
+func (c *Client) PollTopics(ctx context.Context, lookupds []string, pattern, channel string) ([]string, error) {
+	return c.topics(ctx, lookupds, url.Values{"pattern": {pattern}, "channel": {channel}})
+}
+
+func (c *Client) topics(ctx context.Context, lookupds []string, query url.Values) ([]string, error) {
 	answers, err := askAll(lookupds, func(address string) ([]string, error) {
-		return c.topicsOf(ctx, address)
+		var answer cluster.Topics
+		if _, err := c.getJSON(ctx, address, "/topics", query, listLimit, &answer); err != nil {
+			return nil, err
+		}
+		return slices.DeleteFunc(answer.Topics, invalidName), nil
 	})
 	return union(answers), err
 }
@@ -84,7 +98,7 @@ func (c *Client) Producers(ctx context.Context, lookupds []string) ([]*Producer,
 // topic without producers, it returns an empty list and no error.
 func (c *Client) TopicProducers(ctx context.Context, lookupds []string, topic string) ([]*Producer, error) {
 	answers, err := askAll(lookupds, func(address string) ([]*Producer, error) {
-		producers, _, err := c.producersOf(ctx, address, topic, wait{})
+		producers, _, err := c.producersOf(ctx, address, url.Values{"topic": {topic}, "inspect": {"true"}}, wait{})
 		return producers, err
 	})
 	return mergeProducers(answers), err
@@ -117,18 +131,6 @@ func (w wait) apply(q *request) {
 func indexOf(h http.Header) uint64 {
 	index, _ := strconv.ParseUint(h.Get("X-Nsq-Index"), 10, 64)
 	return index
-}
-
-// topicsOf returns the names of the topics registered with one nsqlookupd.
-func (c *Client) topicsOf(ctx context.Context, address string) ([]string, error) {
-	var answer cluster.Topics
-	q := &request{path: "/topics", limit: listLimit, read: func(body io.Reader, h http.Header) error {
-		return decodeJSON(body, h, &answer)
-	}}
-	if err := c.do(ctx, address, q); err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(answer.Topics, invalidName), nil
 }
 
 func invalidName(name string) bool { return !wire.ValidTopic(name) } // channel names follow the same rule
@@ -186,12 +188,12 @@ func (c *Client) nodesOf(ctx context.Context, address string) ([]*Producer, http
 	return producers, header, nil
 }
 
-// producersOf returns the nsqds that the nsqlookupd at address lists for topic. An unknown topic
+// producersOf returns the nsqds that the nsqlookupd at address lists for the query's topic. An unknown topic
 // yields an empty list.
-func (c *Client) producersOf(ctx context.Context, address, topic string, w wait) ([]*Producer, http.Header, error) {
+func (c *Client) producersOf(ctx context.Context, address string, query url.Values, w wait) ([]*Producer, http.Header, error) {
 	var answer cluster.Nodes
 	var header http.Header
-	q := &request{path: "/lookup", query: url.Values{"topic": {topic}}, limit: listLimit}
+	q := &request{path: "/lookup", query: query, limit: listLimit}
 	q.read = func(body io.Reader, h http.Header) error {
 		header = h
 		return decodeJSON(body, h, &answer)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"net/http"
+	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -42,7 +43,7 @@ func (c *Client) WatchProducers(
 ) {
 	w := &watch[[]*Producer]{merge: mergeProducers, same: sameProducers, changed: changed, failed: failed}
 	w.ask = func(ctx context.Context, address string, wait wait) ([]*Producer, http.Header, error) {
-		return c.producersOf(ctx, address, topic, wait)
+		return c.producersOf(ctx, address, url.Values{"topic": {topic}}, wait)
 	}
 	w.run(ctx, lookupds, interval)
 }

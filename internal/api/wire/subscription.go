@@ -24,6 +24,10 @@ const (
 	MaxSubscriptionEvent   = 16 << 20
 )
 
+// RetentionPeriod is how long an nsqd retains the first messages of a topic for which consumers are waiting. With
+// their default settings, go-nsq and pynsq poll at intervals of at most 78 s.
+const RetentionPeriod = 2 * time.Minute
+
 // A SubscriptionRequest changes the set of followed topics; an empty one is a heartbeat.
 // The answer is one event for each topic in Add, even if it is followed already, and then an
 // event with Ack.
@@ -43,6 +47,7 @@ type SubscriptionEvent struct {
 	Index      uint64         `json:"index,omitempty"`      // of the committed state; comparable within Cluster
 	Requested  bool           `json:"requested,omitempty"`  // answers the current request, rather than reporting a change
 	Consistent bool           `json:"consistent,omitempty"` // includes everything committed before the request
+	Awaited    bool           `json:"awaited,omitempty"`    // only if Requested: a consumer has recently found no nsqd for Topic
 	Topic      *TopicSettings `json:"topic,omitempty"`
 	Policies   *Policies      `json:"policies,omitempty"`
 	Ack        bool           `json:"ack,omitempty"`

@@ -23,6 +23,7 @@ import (
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/security"
+	"nsqraft/lookupd/internal/waiting"
 )
 
 var (
@@ -71,6 +72,7 @@ type Config struct {
 	Registry replica.Registry
 	Member   Member
 	Sessions Sessions
+	Waiting  *waiting.List
 	Rules    *security.Rules
 	Metrics  *metrics.Metrics
 	Log      hclog.Logger
@@ -92,6 +94,7 @@ type Server struct {
 	reg               replica.Registry
 	member            Member
 	sessions          Sessions
+	consumers         *waiting.List
 	rules             *security.Rules
 	metrics           *metrics.Metrics
 	logger            hclog.Logger
@@ -122,7 +125,7 @@ type Server struct {
 // immediately and subscriptions end.
 func NewServer(stopping context.Context, c Config) *Server {
 	s := &Server{
-		reg: c.Registry, member: c.Member, sessions: c.Sessions, rules: c.Rules, metrics: c.Metrics, logger: c.Log,
+		reg: c.Registry, member: c.Member, sessions: c.Sessions, consumers: c.Waiting, rules: c.Rules, metrics: c.Metrics, logger: c.Log,
 		tombstoneLifetime: c.TombstoneLifetime,
 		mutationTimeout:   max(c.MutationTimeout, minMutationTimeout),
 		full:              c.ConnectionsFull, completeStatus: c.CompleteStatus, accessReport: c.AccessReport,

@@ -16,6 +16,7 @@ import (
 	"nsqraft/lookupd/internal/replica"
 	"nsqraft/lookupd/internal/security"
 	"nsqraft/lookupd/internal/testkit"
+	"nsqraft/lookupd/internal/waiting"
 )
 
 // fakeMember implements the methods of Member that these tests need. The others panic.
@@ -47,7 +48,7 @@ func newTestAPI(reg *testkit.Registry) (*Server, http.Handler) {
 	})
 	a := NewServer(context.Background(), Config{
 		Registry: reg, Member: fakeMember{checks: []replica.Check{{Name: "raft"}}}, Sessions: sessions,
-		Rules: new(security.Rules), Metrics: m, Log: hclog.NewNullLogger(),
+		Waiting: waiting.NewList(), Rules: new(security.Rules), Metrics: m, Log: hclog.NewNullLogger(),
 		TombstoneLifetime: 45 * time.Second, ConnectionsFull: func() bool { return false },
 	})
 	return a, a.Router()

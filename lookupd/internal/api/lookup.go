@@ -12,6 +12,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/waiting"
 )
 
 // This file serves the discovery routes of upstream NSQ: /lookup, /channels, /topics and /nodes.
@@ -117,8 +118,12 @@ func (s *Server) lookup(r *http.Request) (any, error) {
 		return s.lookupForPublisher(r, &q)
 	}
 
+	if q.blocking && !s.listsNSQD(s.stateFor(&query{merged: true}).View.Topic(q.topic)) { // the response follows the topic's creation
+		s.noteWaiting(&q)
+	}
 	view, header, err := s.readMerged(r.Context(), &q, (*Server).watchTopic)
 	if err != nil {
+		s.noteWaiting(&q)
 		return nil, err
 	}
 
@@ -131,6 +136,9 @@ func (s *Server) lookup(r *http.Request) (any, error) {
 	}
 
 	topic := view.Topic(q.topic) // nil for an unknown or invalid name
+	if topic == nil {
+		s.noteWaiting(&q)
+	}
 	if topic == nil && !q.consistent && s.lagging() {
 		// This member is far behind the leader. The topic may be in the log entries that the member lacks, so status
 		// 404 could be wrong. A consistent read has already waited for those entries.
@@ -140,28 +148,48 @@ func (s *Server) lookup(r *http.Request) (any, error) {
 		return nil, &httpapi.Error{Status: http.StatusNotFound, Text: "TOPIC_NOT_FOUND", Header: header}
 	}
 
-	body, err := s.lookupBody(topic)
+	response, err := s.lookupResponse(topic)
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Value: body, Header: header}, nil
+	if response.empty {
+		s.noteWaiting(&q)
+	}
+	return &httpapi.Response{Value: response.body, Header: header}, nil
+}
+
+// listsNSQD reports whether /lookup lists an nsqd for the topic, which may be nil.
+func (s *Server) listsNSQD(topic *fsm.Topic) bool {
+	if topic == nil {
+		return false
+	}
+	response, err := s.lookupResponse(topic)
+	return err == nil && !response.empty
+}
+
+// noteWaiting records that a lookup has found no nsqd, unless it does not come from a consumer.
+func (s *Server) noteWaiting(q *query) {
+	if q.topic != "" && !q.inspects {
+		s.consumers.Note(waiting.Wait{Topic: q.topic})
+	}
 }
 
 // A cachedLookup is the /lookup body of a topic.
 type cachedLookup struct {
 	encoding
 	suspects uint64 // version of the suspectSet that ordered it
+	empty    bool   // it lists no nsqd
 }
 
-// lookupBody returns the /lookup body of topic, and caches it until the topic or the suspects change.
+// lookupResponse returns the /lookup body of topic, and caches it until the topic or the suspects change.
 // Concurrent requests may both encode it, with the same result.
 //
 // The cache is the topic's Memo, which the registry resets when the topic's channels or nsqds change.
-func (s *Server) lookupBody(topic *fsm.Topic) (any, error) {
+func (s *Server) lookupResponse(topic *fsm.Topic) (*cachedLookup, error) {
 	suspects := s.suspects()
 	if e := topic.Memo().Load(); e != nil {
 		if e := (*e).(*cachedLookup); e.suspects == suspects.version && e.valid(s.reg.Now) {
-			return e.body, nil
+			return e, nil
 		}
 	}
 	now := s.reg.Now()
@@ -180,9 +208,10 @@ func (s *Server) lookupBody(topic *fsm.Topic) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var slot any = &cachedLookup{e, suspects.version}
+	response := &cachedLookup{encoding: e, suspects: suspects.version, empty: len(nsqds) == 0}
+	var slot any = response
 	topic.Memo().Store(&slot)
-	return e.body, nil
+	return response, nil
 }
 
 // watchTopic is the watch of /lookup and /channels. For an unknown topic, it reports the last change of the list
@@ -233,6 +262,9 @@ func (s *Server) listTopics(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
+	}
+	if params := r.URL.Query(); params.Has("pattern") { // the client will consume the matching topics
+		s.consumers.Note(waiting.Wait{Pattern: params.Get("pattern"), Channel: params.Get("channel")})
 	}
 	view, header, err := s.readMerged(r.Context(), &q, (*Server).watchTopics)
 	if err != nil {

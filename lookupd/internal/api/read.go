@@ -50,6 +50,7 @@ type query struct {
 	index      uint64        // if blocking
 	wait       time.Duration // if blocking
 
+	inspects     bool   // ?inspect=true: a lookup by a client that will not consume
 	forPublisher bool   // ?access=w: a lookup for a publisher
 	zone, region string // ?topology_zone=, ?topology_region=: the publisher's location
 }
@@ -69,6 +70,7 @@ func parseQuery(r *http.Request) (query, error) {
 		return query{}, err
 	}
 	q := query{topic: params.Get("topic"), hasTopic: params.Has("topic"), wait: defaultWait}
+	q.inspects = params.Get("inspect") == "true"
 	switch params.Get("consistent") {
 	case "true", "1":
 		q.consistent = true

@@ -307,6 +307,7 @@ func (s *subscriber) send(topic string, e wire.SubscriptionEvent) {
 	e.Topic = topicSettings(s.committed, s.merged, topic)
 	s.abandonments.mark(s.committed, e.Topic)
 	markRevived(s.merged, e.Topic)
+	e.Awaited = e.Requested && s.api.consumers.Awaited(e.Topic)
 	encoded, _ := json.Marshal(e.Topic) // plain data
 	sum := maphash.Bytes(s.seed, encoded)
 	if last, ok := s.sent[topic]; !ok || last != sum {

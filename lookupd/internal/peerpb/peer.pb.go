@@ -882,6 +882,7 @@ type ProbeRequest struct {
 	Report        *LinkReport            `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
 	Padding       []byte                 `protobuf:"bytes,2,opt,name=padding,proto3" json:"padding,omitempty"` // makes the request fill whole packets
 	Silent        *SilentSessions        `protobuf:"bytes,3,opt,name=silent,proto3" json:"silent,omitempty"`   // only with padding; absent: unknown
+	Waiting       []*WaitingConsumer     `protobuf:"bytes,4,rep,name=waiting,proto3" json:"waiting,omitempty"` // only with padding; those that the connection has not carried yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -937,6 +938,82 @@ func (x *ProbeRequest) GetSilent() *SilentSessions {
 	return nil
 }
 
+func (x *ProbeRequest) GetWaiting() []*WaitingConsumer {
+	if x != nil {
+		return x.Waiting
+	}
+	return nil
+}
+
+// A WaitingConsumer is a waiting.Entry.
+type WaitingConsumer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Pattern       string                 `protobuf:"bytes,2,opt,name=pattern,proto3" json:"pattern,omitempty"`
+	Channel       string                 `protobuf:"bytes,3,opt,name=channel,proto3" json:"channel,omitempty"`
+	Remaining     int64                  `protobuf:"varint,4,opt,name=remaining,proto3" json:"remaining,omitempty"` // nanoseconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitingConsumer) Reset() {
+	*x = WaitingConsumer{}
+	mi := &file_peer_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitingConsumer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitingConsumer) ProtoMessage() {}
+
+func (x *WaitingConsumer) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitingConsumer.ProtoReflect.Descriptor instead.
+func (*WaitingConsumer) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *WaitingConsumer) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *WaitingConsumer) GetPattern() string {
+	if x != nil {
+		return x.Pattern
+	}
+	return ""
+}
+
+func (x *WaitingConsumer) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *WaitingConsumer) GetRemaining() int64 {
+	if x != nil {
+		return x.Remaining
+	}
+	return 0
+}
+
 // SilentSessions lists all sessions of the sender that have missed two PINGs.
 type SilentSessions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -948,7 +1025,7 @@ type SilentSessions struct {
 
 func (x *SilentSessions) Reset() {
 	*x = SilentSessions{}
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1037,7 @@ func (x *SilentSessions) String() string {
 func (*SilentSessions) ProtoMessage() {}
 
 func (x *SilentSessions) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1050,7 @@ func (x *SilentSessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilentSessions.ProtoReflect.Descriptor instead.
 func (*SilentSessions) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SilentSessions) GetEpoch() uint64 {
@@ -1001,7 +1078,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1090,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1103,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BrokenLink) GetTo() string {
@@ -1059,7 +1136,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1148,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1161,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TransferRequest) GetNode() string {
@@ -1102,7 +1179,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1191,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1127,7 +1204,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_proto_rawDescGZIP(), []int{16}
 }
 
 type RemoveRequest struct {
@@ -1139,7 +1216,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1228,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1241,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -1182,7 +1259,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1271,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1284,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{17}
+	return file_peer_proto_rawDescGZIP(), []int{18}
 }
 
 type AddRequest struct {
@@ -1219,7 +1296,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1308,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1321,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{18}
+	return file_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddRequest) GetAddress() string {
@@ -1264,7 +1341,7 @@ type AddResponse struct {
 
 func (x *AddResponse) Reset() {
 	*x = AddResponse{}
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1353,7 @@ func (x *AddResponse) String() string {
 func (*AddResponse) ProtoMessage() {}
 
 func (x *AddResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1366,7 @@ func (x *AddResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResponse.ProtoReflect.Descriptor instead.
 func (*AddResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{19}
+	return file_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AddResponse) GetNode() string {
@@ -1323,7 +1400,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1335,7 +1412,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1348,7 +1425,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{20}
+	return file_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StatusRequest) GetGoesAlone() string {
@@ -1411,7 +1488,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1500,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1513,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{21}
+	return file_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Lineage) GetClusters() []string {
@@ -1464,7 +1541,7 @@ type RelocateRequest struct {
 
 func (x *RelocateRequest) Reset() {
 	*x = RelocateRequest{}
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1553,7 @@ func (x *RelocateRequest) String() string {
 func (*RelocateRequest) ProtoMessage() {}
 
 func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1566,7 @@ func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateRequest.ProtoReflect.Descriptor instead.
 func (*RelocateRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{22}
+	return file_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RelocateRequest) GetCluster() string {
@@ -1521,7 +1598,7 @@ type RelocateResponse struct {
 
 func (x *RelocateResponse) Reset() {
 	*x = RelocateResponse{}
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1610,7 @@ func (x *RelocateResponse) String() string {
 func (*RelocateResponse) ProtoMessage() {}
 
 func (x *RelocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1623,7 @@ func (x *RelocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateResponse.ProtoReflect.Descriptor instead.
 func (*RelocateResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{23}
+	return file_peer_proto_rawDescGZIP(), []int{24}
 }
 
 type StatusResponse struct {
@@ -1601,7 +1678,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +1690,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +1703,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{24}
+	return file_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -1950,7 +2027,7 @@ type UnappliedFile struct {
 
 func (x *UnappliedFile) Reset() {
 	*x = UnappliedFile{}
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2039,7 @@ func (x *UnappliedFile) String() string {
 func (*UnappliedFile) ProtoMessage() {}
 
 func (x *UnappliedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2052,7 @@ func (x *UnappliedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnappliedFile.ProtoReflect.Descriptor instead.
 func (*UnappliedFile) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{25}
+	return file_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UnappliedFile) GetFile() string {
@@ -2016,7 +2093,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2028,7 +2105,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2041,7 +2118,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{26}
+	return file_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FormRequest) GetCluster() string {
@@ -2066,7 +2143,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2155,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2168,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{27}
+	return file_peer_proto_rawDescGZIP(), []int{28}
 }
 
 type JoinRequest struct {
@@ -2105,7 +2182,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_peer_proto_msgTypes[28]
+	mi := &file_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2194,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[28]
+	mi := &file_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2207,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{28}
+	return file_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JoinRequest) GetNode() string {
@@ -2163,7 +2240,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_peer_proto_msgTypes[29]
+	mi := &file_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2175,7 +2252,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[29]
+	mi := &file_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2188,7 +2265,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{29}
+	return file_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JoinResponse) GetCluster() string {
@@ -2207,7 +2284,7 @@ type InviteRequest struct {
 
 func (x *InviteRequest) Reset() {
 	*x = InviteRequest{}
-	mi := &file_peer_proto_msgTypes[30]
+	mi := &file_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2296,7 @@ func (x *InviteRequest) String() string {
 func (*InviteRequest) ProtoMessage() {}
 
 func (x *InviteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[30]
+	mi := &file_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2309,7 @@ func (x *InviteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteRequest.ProtoReflect.Descriptor instead.
 func (*InviteRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{30}
+	return file_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *InviteRequest) GetVia() string {
@@ -2250,7 +2327,7 @@ type InviteResponse struct {
 
 func (x *InviteResponse) Reset() {
 	*x = InviteResponse{}
-	mi := &file_peer_proto_msgTypes[31]
+	mi := &file_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2262,7 +2339,7 @@ func (x *InviteResponse) String() string {
 func (*InviteResponse) ProtoMessage() {}
 
 func (x *InviteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[31]
+	mi := &file_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2275,7 +2352,7 @@ func (x *InviteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteResponse.ProtoReflect.Descriptor instead.
 func (*InviteResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{31}
+	return file_peer_proto_rawDescGZIP(), []int{32}
 }
 
 type BelongsRequest struct {
@@ -2288,7 +2365,7 @@ type BelongsRequest struct {
 
 func (x *BelongsRequest) Reset() {
 	*x = BelongsRequest{}
-	mi := &file_peer_proto_msgTypes[32]
+	mi := &file_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2377,7 @@ func (x *BelongsRequest) String() string {
 func (*BelongsRequest) ProtoMessage() {}
 
 func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[32]
+	mi := &file_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2390,7 @@ func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsRequest.ProtoReflect.Descriptor instead.
 func (*BelongsRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{32}
+	return file_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BelongsRequest) GetCluster() string {
@@ -2339,7 +2416,7 @@ type BelongsResponse struct {
 
 func (x *BelongsResponse) Reset() {
 	*x = BelongsResponse{}
-	mi := &file_peer_proto_msgTypes[33]
+	mi := &file_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2351,7 +2428,7 @@ func (x *BelongsResponse) String() string {
 func (*BelongsResponse) ProtoMessage() {}
 
 func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[33]
+	mi := &file_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2364,7 +2441,7 @@ func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsResponse.ProtoReflect.Descriptor instead.
 func (*BelongsResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{33}
+	return file_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BelongsResponse) GetOut() string {
@@ -2386,7 +2463,7 @@ type Dependence struct {
 
 func (x *Dependence) Reset() {
 	*x = Dependence{}
-	mi := &file_peer_proto_msgTypes[34]
+	mi := &file_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2398,7 +2475,7 @@ func (x *Dependence) String() string {
 func (*Dependence) ProtoMessage() {}
 
 func (x *Dependence) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[34]
+	mi := &file_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2411,7 +2488,7 @@ func (x *Dependence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependence.ProtoReflect.Descriptor instead.
 func (*Dependence) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{34}
+	return file_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Dependence) GetCount() uint32 {
@@ -2445,7 +2522,7 @@ type Dependence_Session struct {
 
 func (x *Dependence_Session) Reset() {
 	*x = Dependence_Session{}
-	mi := &file_peer_proto_msgTypes[40]
+	mi := &file_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2457,7 +2534,7 @@ func (x *Dependence_Session) String() string {
 func (*Dependence_Session) ProtoMessage() {}
 
 func (x *Dependence_Session) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[40]
+	mi := &file_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2470,7 +2547,7 @@ func (x *Dependence_Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependence_Session.ProtoReflect.Descriptor instead.
 func (*Dependence_Session) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{34, 0}
+	return file_peer_proto_rawDescGZIP(), []int{35, 0}
 }
 
 func (x *Dependence_Session) GetEpoch() uint64 {
@@ -2569,11 +2646,17 @@ const file_peer_proto_rawDesc = "" +
 	"\tconfirmed\x18\x05 \x01(\rR\tconfirmed\x12\x1a\n" +
 	"\bpossible\x18\x06 \x01(\rR\bpossible\x12\x1f\n" +
 	"\vtcp_address\x18\a \x01(\tR\n" +
-	"tcpAddress\"\x96\x01\n" +
+	"tcpAddress\"\xd2\x01\n" +
 	"\fProbeRequest\x123\n" +
 	"\x06report\x18\x01 \x01(\v2\x1b.nsqraft.lookupd.LinkReportR\x06report\x12\x18\n" +
 	"\apadding\x18\x02 \x01(\fR\apadding\x127\n" +
-	"\x06silent\x18\x03 \x01(\v2\x1f.nsqraft.lookupd.SilentSessionsR\x06silent\"@\n" +
+	"\x06silent\x18\x03 \x01(\v2\x1f.nsqraft.lookupd.SilentSessionsR\x06silent\x12:\n" +
+	"\awaiting\x18\x04 \x03(\v2 .nsqraft.lookupd.WaitingConsumerR\awaiting\"y\n" +
+	"\x0fWaitingConsumer\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\apattern\x18\x02 \x01(\tR\apattern\x12\x18\n" +
+	"\achannel\x18\x03 \x01(\tR\achannel\x12\x1c\n" +
+	"\tremaining\x18\x04 \x01(\x03R\tremaining\"@\n" +
 	"\x0eSilentSessions\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aserials\x18\x02 \x03(\x04R\aserials\"j\n" +
@@ -2737,7 +2820,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_peer_proto_goTypes = []any{
 	(LinkState)(0),             // 0: nsqraft.lookupd.LinkState
 	(*Hello)(nil),              // 1: nsqraft.lookupd.Hello
@@ -2752,88 +2835,90 @@ var file_peer_proto_goTypes = []any{
 	(*RenewResponse)(nil),      // 10: nsqraft.lookupd.RenewResponse
 	(*LinkReport)(nil),         // 11: nsqraft.lookupd.LinkReport
 	(*ProbeRequest)(nil),       // 12: nsqraft.lookupd.ProbeRequest
-	(*SilentSessions)(nil),     // 13: nsqraft.lookupd.SilentSessions
-	(*BrokenLink)(nil),         // 14: nsqraft.lookupd.BrokenLink
-	(*TransferRequest)(nil),    // 15: nsqraft.lookupd.TransferRequest
-	(*TransferResponse)(nil),   // 16: nsqraft.lookupd.TransferResponse
-	(*RemoveRequest)(nil),      // 17: nsqraft.lookupd.RemoveRequest
-	(*RemoveResponse)(nil),     // 18: nsqraft.lookupd.RemoveResponse
-	(*AddRequest)(nil),         // 19: nsqraft.lookupd.AddRequest
-	(*AddResponse)(nil),        // 20: nsqraft.lookupd.AddResponse
-	(*StatusRequest)(nil),      // 21: nsqraft.lookupd.StatusRequest
-	(*Lineage)(nil),            // 22: nsqraft.lookupd.Lineage
-	(*RelocateRequest)(nil),    // 23: nsqraft.lookupd.RelocateRequest
-	(*RelocateResponse)(nil),   // 24: nsqraft.lookupd.RelocateResponse
-	(*StatusResponse)(nil),     // 25: nsqraft.lookupd.StatusResponse
-	(*UnappliedFile)(nil),      // 26: nsqraft.lookupd.UnappliedFile
-	(*FormRequest)(nil),        // 27: nsqraft.lookupd.FormRequest
-	(*FormResponse)(nil),       // 28: nsqraft.lookupd.FormResponse
-	(*JoinRequest)(nil),        // 29: nsqraft.lookupd.JoinRequest
-	(*JoinResponse)(nil),       // 30: nsqraft.lookupd.JoinResponse
-	(*InviteRequest)(nil),      // 31: nsqraft.lookupd.InviteRequest
-	(*InviteResponse)(nil),     // 32: nsqraft.lookupd.InviteResponse
-	(*BelongsRequest)(nil),     // 33: nsqraft.lookupd.BelongsRequest
-	(*BelongsResponse)(nil),    // 34: nsqraft.lookupd.BelongsResponse
-	(*Dependence)(nil),         // 35: nsqraft.lookupd.Dependence
-	nil,                        // 36: nsqraft.lookupd.RenewRequest.CommandSetsEntry
-	nil,                        // 37: nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	nil,                        // 38: nsqraft.lookupd.RenewResponse.ElectionsEntry
-	nil,                        // 39: nsqraft.lookupd.StatusRequest.HashesEntry
-	nil,                        // 40: nsqraft.lookupd.StatusResponse.HashesEntry
-	(*Dependence_Session)(nil), // 41: nsqraft.lookupd.Dependence.Session
+	(*WaitingConsumer)(nil),    // 13: nsqraft.lookupd.WaitingConsumer
+	(*SilentSessions)(nil),     // 14: nsqraft.lookupd.SilentSessions
+	(*BrokenLink)(nil),         // 15: nsqraft.lookupd.BrokenLink
+	(*TransferRequest)(nil),    // 16: nsqraft.lookupd.TransferRequest
+	(*TransferResponse)(nil),   // 17: nsqraft.lookupd.TransferResponse
+	(*RemoveRequest)(nil),      // 18: nsqraft.lookupd.RemoveRequest
+	(*RemoveResponse)(nil),     // 19: nsqraft.lookupd.RemoveResponse
+	(*AddRequest)(nil),         // 20: nsqraft.lookupd.AddRequest
+	(*AddResponse)(nil),        // 21: nsqraft.lookupd.AddResponse
+	(*StatusRequest)(nil),      // 22: nsqraft.lookupd.StatusRequest
+	(*Lineage)(nil),            // 23: nsqraft.lookupd.Lineage
+	(*RelocateRequest)(nil),    // 24: nsqraft.lookupd.RelocateRequest
+	(*RelocateResponse)(nil),   // 25: nsqraft.lookupd.RelocateResponse
+	(*StatusResponse)(nil),     // 26: nsqraft.lookupd.StatusResponse
+	(*UnappliedFile)(nil),      // 27: nsqraft.lookupd.UnappliedFile
+	(*FormRequest)(nil),        // 28: nsqraft.lookupd.FormRequest
+	(*FormResponse)(nil),       // 29: nsqraft.lookupd.FormResponse
+	(*JoinRequest)(nil),        // 30: nsqraft.lookupd.JoinRequest
+	(*JoinResponse)(nil),       // 31: nsqraft.lookupd.JoinResponse
+	(*InviteRequest)(nil),      // 32: nsqraft.lookupd.InviteRequest
+	(*InviteResponse)(nil),     // 33: nsqraft.lookupd.InviteResponse
+	(*BelongsRequest)(nil),     // 34: nsqraft.lookupd.BelongsRequest
+	(*BelongsResponse)(nil),    // 35: nsqraft.lookupd.BelongsResponse
+	(*Dependence)(nil),         // 36: nsqraft.lookupd.Dependence
+	nil,                        // 37: nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	nil,                        // 38: nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	nil,                        // 39: nsqraft.lookupd.RenewResponse.ElectionsEntry
+	nil,                        // 40: nsqraft.lookupd.StatusRequest.HashesEntry
+	nil,                        // 41: nsqraft.lookupd.StatusResponse.HashesEntry
+	(*Dependence_Session)(nil), // 42: nsqraft.lookupd.Dependence.Session
 }
 var file_peer_proto_depIdxs = []int32{
 	4,  // 0: nsqraft.lookupd.ProposeRequest.fence:type_name -> nsqraft.lookupd.Fence
 	8,  // 1: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
-	36, // 2: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	37, // 2: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
 	8,  // 3: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
-	37, // 4: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	38, // 5: nsqraft.lookupd.RenewResponse.elections:type_name -> nsqraft.lookupd.RenewResponse.ElectionsEntry
+	38, // 4: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	39, // 5: nsqraft.lookupd.RenewResponse.elections:type_name -> nsqraft.lookupd.RenewResponse.ElectionsEntry
 	0,  // 6: nsqraft.lookupd.LinkReport.link:type_name -> nsqraft.lookupd.LinkState
 	11, // 7: nsqraft.lookupd.ProbeRequest.report:type_name -> nsqraft.lookupd.LinkReport
-	13, // 8: nsqraft.lookupd.ProbeRequest.silent:type_name -> nsqraft.lookupd.SilentSessions
-	0,  // 9: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
-	22, // 10: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
-	39, // 11: nsqraft.lookupd.StatusRequest.hashes:type_name -> nsqraft.lookupd.StatusRequest.HashesEntry
-	22, // 12: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
-	35, // 13: nsqraft.lookupd.StatusResponse.dependence:type_name -> nsqraft.lookupd.Dependence
-	14, // 14: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
-	26, // 15: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
-	40, // 16: nsqraft.lookupd.StatusResponse.hashes:type_name -> nsqraft.lookupd.StatusResponse.HashesEntry
-	41, // 17: nsqraft.lookupd.Dependence.fallbacks:type_name -> nsqraft.lookupd.Dependence.Session
-	3,  // 18: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
-	6,  // 19: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
-	9,  // 20: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
-	15, // 21: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
-	17, // 22: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
-	19, // 23: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
-	21, // 24: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
-	12, // 25: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
-	21, // 26: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
-	27, // 27: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
-	29, // 28: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
-	31, // 29: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
-	33, // 30: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
-	23, // 31: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
-	5,  // 32: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
-	7,  // 33: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
-	10, // 34: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
-	16, // 35: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
-	18, // 36: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
-	20, // 37: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
-	25, // 38: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
-	11, // 39: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
-	25, // 40: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
-	28, // 41: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
-	30, // 42: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
-	32, // 43: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
-	34, // 44: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
-	24, // 45: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
-	32, // [32:46] is the sub-list for method output_type
-	18, // [18:32] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	14, // 8: nsqraft.lookupd.ProbeRequest.silent:type_name -> nsqraft.lookupd.SilentSessions
+	13, // 9: nsqraft.lookupd.ProbeRequest.waiting:type_name -> nsqraft.lookupd.WaitingConsumer
+	0,  // 10: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
+	23, // 11: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
+	40, // 12: nsqraft.lookupd.StatusRequest.hashes:type_name -> nsqraft.lookupd.StatusRequest.HashesEntry
+	23, // 13: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
+	36, // 14: nsqraft.lookupd.StatusResponse.dependence:type_name -> nsqraft.lookupd.Dependence
+	15, // 15: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
+	27, // 16: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
+	41, // 17: nsqraft.lookupd.StatusResponse.hashes:type_name -> nsqraft.lookupd.StatusResponse.HashesEntry
+	42, // 18: nsqraft.lookupd.Dependence.fallbacks:type_name -> nsqraft.lookupd.Dependence.Session
+	3,  // 19: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
+	6,  // 20: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
+	9,  // 21: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
+	16, // 22: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
+	18, // 23: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
+	20, // 24: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
+	22, // 25: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
+	12, // 26: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
+	22, // 27: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
+	28, // 28: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
+	30, // 29: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
+	32, // 30: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
+	34, // 31: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
+	24, // 32: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
+	5,  // 33: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
+	7,  // 34: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
+	10, // 35: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
+	17, // 36: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
+	19, // 37: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
+	21, // 38: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
+	26, // 39: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
+	11, // 40: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
+	26, // 41: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
+	29, // 42: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
+	31, // 43: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
+	33, // 44: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
+	35, // 45: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
+	25, // 46: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
+	33, // [33:47] is the sub-list for method output_type
+	19, // [19:33] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2847,7 +2932,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

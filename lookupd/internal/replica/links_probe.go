@@ -13,6 +13,7 @@ import (
 	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/internal/peerpb"
 	"nsqraft/lookupd/internal/replica/internal/peernet"
+	"nsqraft/lookupd/internal/waiting"
 )
 
 const (
@@ -43,6 +44,7 @@ type linkProber struct {
 	quorum     *quorum
 	workFailed func(raft.ServerID) time.Time // when a request to that member last failed
 	sessions   Sessions
+	waiting    *waiting.List
 	epoch      func() uint64 // of this member's sessions
 	started    time.Time
 	tcp        string // this member's address for nsqds
@@ -53,6 +55,9 @@ type linkProber struct {
 type probeTarget struct {
 	server raft.Server
 	busy   atomic.Bool // a probe is running
+
+	working atomic.Bool   // conn is open
+	shared  atomic.Uint64 // the version of the waiting list that conn has carried
 
 	// Owned by linkProber.run.
 	last    time.Time // start of the last probe
@@ -113,12 +118,14 @@ func (p *linkProber) run(ctx context.Context) {
 			// Half a tick is subtracted, so that the jitter of the timer does not postpone a probe by a whole tick.
 			intervalPassed := now.Sub(t.last) > idleProbeInterval-linkTick/2
 			// A Raft or gRPC request that has failed since the last probe puts the link in doubt.
-			due := hurry || intervalPassed || p.workFailed(s.ID).After(t.last)
+			due := hurry || intervalPassed || p.workFailed(s.ID).After(t.last) || p.hasNews(t)
 			if due && t.busy.CompareAndSwap(false, true) {
 				t.last = now
 				probes.Go(func() {
 					defer t.busy.Store(false)
-					p.probe(ctx, t)
+					for p.probe(ctx, t); p.hasNews(t); {
+						p.probe(ctx, t)
+					}
 				})
 			}
 		}
@@ -126,6 +133,7 @@ func (p *linkProber) run(ctx context.Context) {
 		select {
 		case <-tick.C:
 			tick.Reset(cadence.Until(linkTick))
+		case <-p.waiting.Changed(): // a publish can follow a consumer's first poll at once
 		case <-ctx.Done():
 			return
 		}
@@ -191,6 +199,8 @@ func (p *linkProber) connect(ctx context.Context, t *probeTarget) error {
 		return err
 	}
 	t.conn = conn
+	t.shared.Store(0) // the peer may have restarted
+	t.working.Store(true)
 	t.connected = began
 	t.roundTrip = time.Since(began)
 	return nil
@@ -200,6 +210,7 @@ func (t *probeTarget) disconnect() {
 	if t.conn != nil {
 		t.conn.Close()
 		t.conn = nil
+		t.working.Store(false)
 	}
 }
 
@@ -208,8 +219,10 @@ func (p *linkProber) exchange(ctx context.Context, t *probeTarget, size int) err
 	ctx, cancel := context.WithTimeout(ctx, p.quorum.probeTimeout()+2*t.roundTrip)
 	defer cancel()
 	req := &peerpb.ProbeRequest{Report: p.reportFor(t.server.ID), Padding: padding[:size]}
+	shared := t.shared.Load()
 	if size > 0 {
 		req.Silent = p.silenceReport()
+		req.Waiting, shared = p.waitsFor(t)
 	}
 	began := time.Now()
 	report, err := t.conn.Probe(ctx, req)
@@ -218,6 +231,7 @@ func (p *linkProber) exchange(ctx context.Context, t *probeTarget, size int) err
 	}
 	p.quorum.links.recordReport(report, false)
 	t.roundTrip = time.Since(began)
+	t.shared.Store(shared)
 	return nil
 }
 
@@ -226,6 +240,7 @@ func (p *linkProber) handleProbe(req *peerpb.ProbeRequest) *peerpb.LinkReport {
 	p.quorum.links.recordReport(req.Report, len(req.Padding) > 0)
 	from := raft.ServerID(req.Report.GetServer())
 	p.recordSilence(from, req.Silent)
+	p.recordWaits(req.Waiting)
 	return p.reportFor(from)
 }
 

@@ -21,6 +21,7 @@ import (
 	"nsqraft/lookupd/internal/raftguard"
 	"nsqraft/lookupd/internal/replica/internal/peernet"
 	"nsqraft/lookupd/internal/replica/internal/storage"
+	"nsqraft/lookupd/internal/waiting"
 )
 
 const (
@@ -243,6 +244,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 		quorum:     q,
 		workFailed: m.workFailed,
 		sessions:   sessions,
+		waiting:    waiting.NewList(),
 		started:    started,
 		tcp:        env.TCP,
 		log:        m.log,

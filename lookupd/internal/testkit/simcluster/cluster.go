@@ -117,7 +117,7 @@ func (c *Cluster) Start(id string) {
 		c.t.Fatal(err)
 	}
 
-	f := newFrontEnds(c.t, n, n, n.Membership, table)
+	f := newFrontEnds(c.t, n, n, n.Membership, table, n.Waiting())
 	ctx, stop := context.WithCancel(c.t.Context())
 	go f.sessions.EnableOverlay(n, OverlayLimit).Run(ctx)
 	go f.sessions.Run(ctx, f.Maintenance.Step)

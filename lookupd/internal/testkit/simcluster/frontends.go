@@ -25,6 +25,7 @@ import (
 	"nsqraft/lookupd/internal/security"
 	"nsqraft/lookupd/internal/session"
 	"nsqraft/lookupd/internal/testkit"
+	"nsqraft/lookupd/internal/waiting"
 )
 
 // The IDENTIFY fields that distinguish the two kinds of nsqd.
@@ -52,11 +53,12 @@ type FrontEnds struct {
 // NewFrontEnds returns front ends for a fake registry. They have no overlay and no background work,
 // and their API must not receive requests that need an api.Member.
 func NewFrontEnds(t *testing.T, reg *testkit.Registry) *FrontEnds {
-	return newFrontEnds(t, reg, nil, nil, new(session.Table))
+	return newFrontEnds(t, reg, nil, nil, new(session.Table), waiting.NewList())
 }
 
 func newFrontEnds(
 	t *testing.T, reg replica.Registry, member api.Member, membership func() *wire.Membership, table *session.Table,
+	consumers *waiting.List,
 ) *FrontEnds {
 	rules := new(security.Rules)
 	m := metrics.New()
@@ -66,7 +68,7 @@ func newFrontEnds(
 		IdentifyResponse: []byte(testkit.IdentifyResponse), InactiveTimeout: 5 * time.Minute, Grace: replica.DefaultOptions().SessionGrace,
 	})
 	server := api.NewServer(t.Context(), api.Config{
-		Registry: reg, Member: member, Sessions: table, Rules: rules, Metrics: m, Log: log,
+		Registry: reg, Member: member, Sessions: table, Waiting: consumers, Rules: rules, Metrics: m, Log: log,
 		TombstoneLifetime: 45 * time.Second,
 		ConnectionsFull:   func() bool { return false },
 		CompleteStatus:    sessions.FillStatus,
