@@ -74,6 +74,15 @@ type Topic struct {
 
 	Progress progress.Queue `json:"progress,omitzero"` // of the messages counted in Depth
 	Policy   *policy.Status `json:"policy,omitempty"`  // nil if no policy has applied to the topic's own queue
+
+	Retention *Retention `json:"retention,omitempty"` // nil unless one is active or has ended early
+}
+
+// Retention describes the first messages that a new topic retains for consumers that have not found it yet.
+type Retention struct {
+	Active   bool  `json:"active"`
+	Messages int64 `json:"messages"`
+	Aborted  int64 `json:"aborted_ts,omitempty"` // when nsqd had to end it early, in Unix seconds
 }
 
 // Channel holds the statistics of one channel.

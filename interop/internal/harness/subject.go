@@ -189,7 +189,7 @@ func ClosedOr(err error) error {
 
 // additive lists the response fields that nsqraft has and upstream NSQ v1.3.0 lacks. Upstream
 // clients ignore them.
-var additive = []string{"topology_zone", "topology_region", "progress", "refusals", "crashes", "durability", "damage", "disk_hung_seconds", "last_finish_ts", "finish_rate", "oldest_in_flight_seconds", "last_publish_ts", "untrusted_lookupds", "unapplied_files", "ignored_flags", "client_access", "paused_ts"}
+var additive = []string{"topology_zone", "topology_region", "progress", "refusals", "crashes", "durability", "damage", "disk_hung_seconds", "last_finish_ts", "finish_rate", "oldest_in_flight_seconds", "last_publish_ts", "untrusted_lookupds", "unapplied_files", "ignored_flags", "client_access", "paused_ts", "retention"}
 
 // Normalise returns a JSON body in a comparable form. It sorts keys and arrays (upstream's order is
 // random), removes the additive fields and replaces values that vary between runs with

@@ -99,6 +99,7 @@ type Update struct {
 	Paused   map[string]bool // new pause state by existing channel; "" is the topic
 	Skipped  []string        // channels that are newly assumed to have been deleted here
 	Save     bool            // State has changed and must be stored
+	Retain   bool            // consumers may be waiting for the new topic, which must retain its first messages
 }
 
 // A reconciler turns the answers about one topic into Updates. It deletes no channel except a copy.

@@ -38,6 +38,9 @@ type Subscription struct {
 	answers    map[*source]answer // the newest of each, not applied yet
 	stored     map[*source]answer // as answers, from starting members; see useStored
 	since      time.Time          // start of the wait for the first answers
+	isNew      bool               // the topic had had no answer when it was added; read-only
+	awaited    bool               // a first answer has reported waiting consumers
+	retains    bool               // Update.Retain has been set
 	held       bool               // Release is still to be called
 	timer      *time.Timer        // for the next step of the wait, or a retry
 }
@@ -84,6 +87,18 @@ func (s *Subscription) State() *State {
 		return nil
 	}
 	return s.reconciler.state()
+}
+
+// DiscoverableFor returns for how long consumers have been able to find the topic, as far as the nsqd knows: the time
+// since the end of the last outage of all nsqlookupds. It is 0 during an outage and before the topic's first answer.
+func (s *Subscription) DiscoverableFor() time.Duration {
+	t := s.topics
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.configured && (s.reconciler.phase == phaseNew || t.outageAt(time.Now()) > 0) {
+		return 0
+	}
+	return time.Since(t.recovered)
 }
 
 // Wants reports whether a channel of Update.Create must still be created, and whether as a copy.
@@ -184,6 +199,10 @@ func (s *Subscription) next() Update {
 	pushed := slices.ContainsFunc(answers, func(a answer) bool { return !a.Requested })
 	u := s.reconciler.reconcile(answers, s.topics.addresses)
 	s.answers = nil
+
+	// Without an answer, the topic knows neither the waiting consumers nor its declared channels.
+	u.Retain = !s.retains && (s.awaited || s.reconciler.phase == phaseNew)
+	s.retains = s.retains || u.Retain
 
 	// A new deletion needs a fence, and a pushed event cannot confirm a withheld channel. Both require a consistent
 	// answer. If a requested answer was not consistent, the cluster may have no quorum, so the heartbeat asks again.

@@ -93,8 +93,9 @@ type topics struct {
 	mu         sync.Mutex
 	configured bool // there are sources, or Open will add them
 	sources    []*source
-	addresses  []string // of the sources
-	created    uint64   // counts the new topics
+	addresses  []string  // of the sources
+	recovered  time.Time // when an outage of all sources last ended; zero for never
+	created    uint64    // counts the new topics
 	all        map[string]*Subscription
 	waiting    map[*Subscription]bool // collecting their first answers, to apply them together
 	due        map[*Subscription]bool // to be examined by run
@@ -113,7 +114,7 @@ func newTopics(c Config, log hclog.Logger) *topics {
 func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subscription, held bool) {
 	s = &Subscription{
 		topics: t, name: name, topic: topic, reconciler: newReconciler(state, t.mode),
-		heard: make(map[*source]bool), queried: make(chan struct{}),
+		heard: make(map[*source]bool), queried: make(chan struct{}), isNew: state.Phase == phaseNew,
 	}
 
 	t.mu.Lock()
@@ -218,8 +219,16 @@ func (t *topics) identified(src *source) {
 	src.interrupt()
 	if !src.identified {
 		src.identified = true
-		src.failing = false
+		t.working(src)
 	}
+}
+
+// working records that src has responded. mu is held.
+func (t *topics) working(src *source) {
+	if now := time.Now(); src.failing && t.outageAt(now) > 0 {
+		t.recovered = now
+	}
+	src.failing = false
 }
 
 // streaming records that src has a new connection, which follows no topic yet.
@@ -323,7 +332,7 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	src.failing = false
+	t.working(src)
 	src.cluster = e.Cluster
 	if e.Topic == nil { // an acknowledgement, policies or a change of the protection
 		return
@@ -340,6 +349,11 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 	answersQuestion := s == q.sub
 	if !answersQuestion && !s.heard[src] && !src.starting {
 		return
+	}
+
+	// A later answer may report a consumer that began to poll after the first publish.
+	if isFirst := s.isNew && !s.heard[src] && (s.since.IsZero() || time.Since(s.since) < t.hold); isFirst && e.Awaited {
+		s.awaited = true
 	}
 
 	// The names come from the network, and only durable channels are followed.

@@ -38,16 +38,17 @@ type queueEnv struct {
 	background  *sync.WaitGroup // Broker.Release waits for it
 	stopping    context.Context // cancelled when the server begins to close
 
-	ids       *msgid.Generator
-	load      deliveryLoad
-	budget    memoryBudget
-	pressure  memoryPressure
-	refusals  refusals
-	policies  atomic.Pointer[policy.Set] // see topicTable.applyPolicies
-	moves     atomic.Uint64              // counts the moves between queues, before their sources finish the messages
-	published atomic.Bool                // a publish has begun since replicationQueues.Published
-	draining  atomic.Bool                // new topics and messages are rejected
-	gate      deliveryGate
+	ids        *msgid.Generator
+	load       deliveryLoad
+	budget     memoryBudget
+	pressure   memoryPressure
+	refusals   refusals
+	retentions retentions
+	policies   atomic.Pointer[policy.Set] // see topicTable.applyPolicies
+	moves      atomic.Uint64              // counts the moves between queues, before their sources finish the messages
+	published  atomic.Bool                // a publish has begun since replicationQueues.Published
+	draining   atomic.Bool                // new topics and messages are rejected
+	gate       deliveryGate
 
 	errorsReleased atomic.Pointer[chan struct{}] // nil until Broker.HoldReplicaErrors
 }

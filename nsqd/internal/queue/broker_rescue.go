@@ -76,8 +76,8 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 	b, enqueue := &t.backlog, t.enqueue
 	if isChannel {
 		c := t.FindChannel(channel) // a copy stays a copy
-		if c == nil {
-			if c, err = t.Channel(channel); err != nil {
+		if c == nil || c.ephemeral {
+			if c, err = t.openStored(channel); err != nil {
 				return false, err
 			}
 		}

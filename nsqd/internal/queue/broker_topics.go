@@ -96,11 +96,11 @@ func (tt *topicTable) sorted() []*Topic {
 	return byName(tt.topics)
 }
 
-// sorted returns the channels, sorted by name.
+// sorted returns the channels, sorted by name, and then the one with the retained messages.
 func (t *Topic) sorted() []*Channel {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return byName(t.channels)
+	return t.withRetainedLocked(byName(t.channels))
 }
 
 func byName[T any](m map[string]T) []T {
@@ -346,6 +346,9 @@ func (tt *topicTable) loadTopic(saved datapath.SavedTopic) error {
 		if !sc.Copied && c.unfinished() == 0 && t.Ref().unfinished() == 0 {
 			t.subscription.ChannelLoadedEmpty(sc.Name)
 		}
+	}
+	if made {
+		t.loadRetention(saved.Retention)
 	}
 	return nil
 }

@@ -26,6 +26,8 @@ type Channel struct {
 	ephemeral bool
 	display   bool // it belongs to a tool that displays messages; see topic_viewers.go
 
+	retention *retention // not nil if the channel holds its topic's retained messages; see topic_retention.go
+
 	// listedFrom is the first version of nsqd.dat that lists the channel. It is set before the topic
 	// has the channel.
 	listedFrom int64
@@ -33,6 +35,9 @@ type Channel struct {
 	// copied is set while the channel exists only because the registry lists it; see
 	// topic_subscription.go. It is guarded by the topic's mutex.
 	copied bool
+
+	// backfilling is set while the channel may lack retained messages. It is guarded by the topic's mutex.
+	backfilling bool
 
 	// viewer is set once the channel has been a viewer of its topic. It is guarded by the topic's mutex.
 	viewer *viewer
@@ -72,12 +77,13 @@ type Channel struct {
 	zoneLocal, regionLocal, global uint64
 }
 
-func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
+func newChannel(t *Topic, name string, paused bool, r *retention) (*Channel, error) {
 	c := &Channel{
 		name:      name,
 		topic:     t,
 		env:       t.env,
-		ephemeral: wire.Ephemeral(name),
+		ephemeral: wire.Ephemeral(name) && r == nil,
+		retention: r,
 		display:   wire.DisplayChannel(name),
 		paused:    paused,
 		pausedAt:  pauseStart(0).after(paused),
@@ -128,6 +134,14 @@ func (c *Channel) put(batch []chunk, toDisk bool) error {
 // enqueue queues a batch, and reports whether the channel keeps a reference to any of the messages. After an error,
 // none of the batch is queued.
 func (c *Channel) enqueue(batch []chunk, place placement) (kept bool, err error) {
+	if c.retention != nil {
+		return c.retention.enqueue(c, batch, place), nil
+	}
+	return c.enqueueOrFail(batch, place)
+}
+
+// enqueueOrFail is enqueue without the rules for retained messages.
+func (c *Channel) enqueueOrFail(batch []chunk, place placement) (kept bool, err error) {
 	if place == memoryFirst && c.putInMemory(batch) {
 		return true, nil
 	}
@@ -400,6 +414,7 @@ func (c *Channel) SetPaused(paused bool) error {
 
 // Empty drops all queued, deferred and in-flight messages.
 func (c *Channel) Empty() error {
+	c.endBackfill()
 	defer c.backlog.replication.save()
 	return c.empty()
 }

@@ -61,6 +61,8 @@
 // # Goroutines
 //
 //	Topic.runPump        exits when the topic is empty or closing; beginClose waits
+//	retention.run        exits when the retention ends or the topic closes; beginClose waits
+//	backfill.run         exits when its channel has the retained messages; retention.run waits
 //	Topic.settleLoans    started by repay; Broker.Release waits
 //	datapath.Directory.Run, diskspace.Trend.Run, idleReporter.run, topicTable.sweepOrigins
 //	                     exit with Config.Stopping; Broker.Release waits
@@ -74,7 +76,7 @@
 // The prefix of a file's name is its part:
 //
 //	broker       the set of topics, drain and registration
-//	topic        channel creation, the pump and the registry's channels
+//	topic        channel creation, the pump, the registry's channels and the retention of the first messages
 //	channel      delivery, timeouts, deferral, compaction and the stored state
 //	consumer     subscriptions, write coalescing, the pause after a requeue, and zones
 //	publish      the stages of a publish, batches, their disk space and refusals

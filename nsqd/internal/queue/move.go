@@ -246,14 +246,14 @@ func sizeOfBodies(bodies [][]byte) queueSize {
 func (t *Topic) beginReceive(only *Channel) ([]*Channel, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.closing || (only != nil && t.channels[only.name] != only) {
+	if t.closing || (only != nil && t.channels[only.name] != only && t.retainedLocked() != only) {
 		return nil, ErrClosing
 	}
 	t.receiving++
 	switch {
 	case only != nil:
 		return []*Channel{only}, nil
-	case t.ephemeral, slices.ContainsFunc(t.destinations, func(c *Channel) bool { return !c.ephemeral }):
+	case t.ephemeral, slices.ContainsFunc(t.destinations, func(c *Channel) bool { return !c.ephemeral && c.retention == nil }):
 		return t.destinations, nil
 	}
 	return nil, nil

@@ -28,7 +28,7 @@ func (q Ref) followPolicy() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var p policy.Policy
-	if found := q.topic.env.policies.Load().Resolve(q.topic.name, q.channelName()); found != nil {
+	if found := q.topic.env.policies.Load().Resolve(q.topic.name, q.channelName()); found != nil && !q.isRetained() {
 		p = *found
 	}
 

@@ -104,7 +104,9 @@ func (t *Topic) appendEnforcers(queues []*enforcer, channels []*Channel) []*enfo
 		channels = t.sorted()
 	}
 	for _, c := range channels {
-		queues = append(queues, c.backlog.enforcer.Load())
+		if c.retention == nil {
+			queues = append(queues, c.backlog.enforcer.Load())
+		}
 	}
 	return queues
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 	"nsqraft/nsqd/internal/replication"
@@ -82,6 +83,10 @@ func (t *Topic) Store(b *Batch, delay time.Duration) (Pending, error) {
 	}
 
 	channels, receipt, err := t.admitAndStore(b, delay)
+	if datadir.IsFull(err) && t.env.retentions.yield() {
+		b.detach() // some channels may have the messages, and then receive them twice
+		channels, receipt, err = t.admitAndStore(b, delay)
+	}
 	if err != nil {
 		if receipt != nil {
 			receipt.Wait() // the retries of a refused publish must not outrun the replica either

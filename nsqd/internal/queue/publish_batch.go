@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -80,6 +81,14 @@ func (b *Batch) trim() {
 		if cap(p.frames)-len(p.frames) > len(p.frames)/4 {
 			b.chunks[i].frames = bytes.Clone(p.frames)
 		}
+	}
+}
+
+// detach moves the messages to new buffers, so that they can get other IDs while a queue refers to the old ones.
+func (b *Batch) detach() {
+	b.chunks, b.pooled = slices.Clone(b.chunks), nil
+	for i := range b.chunks {
+		b.chunks[i].frames = bytes.Clone(b.chunks[i].frames)
 	}
 }
 

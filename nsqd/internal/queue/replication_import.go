@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -18,9 +19,10 @@ const importConcurrency = 64
 
 // An importPart holds the messages that a Restore or an Import adds to one queue.
 type importPart struct {
-	queue   string
-	batches []replication.Batch
-	foreign bool // the messages get new IDs
+	queue     string
+	batches   []replication.Batch
+	foreign   bool // the messages get new IDs
+	backfills bool // the messages are this nsqd's retained ones
 
 	to  Ref
 	err error // of the first step that failed
@@ -91,7 +93,7 @@ func (p *importPart) open(q *replicationQueues) (err error) {
 		if !isChannel {
 			return nil
 		}
-		c, err := t.Channel(channel) // also makes a copy ordinary, so that it is not removed
+		c, err := t.openStored(channel) // also makes a copy ordinary, so that it is not removed
 		if err == nil {
 			p.to = c.Ref()
 		}
@@ -139,7 +141,33 @@ func (p *importPart) write() error {
 	if p.foreign { // a restore is paced by its own link
 		receipt.Wait()
 	}
+	if err == nil && p.foreign && p.to.isRetained() {
+		err = p.passRetained()
+	}
 	return err
+}
+
+// passRetained durably copies another nsqd's retained messages to the channels that have not received them there. It
+// follows put, so that a channel that is created meanwhile gets the messages from its backfill.
+func (p *importPart) passRetained() error {
+	t, r := p.to.topic, p.to.channel.retention
+	t.mu.Lock()
+	lacking := slices.DeleteFunc(byName(t.channels), func(c *Channel) bool {
+		return !r.owesLocked(c) || slices.Contains(p.batches[0].Served, c.name)
+	})
+	t.mu.Unlock()
+
+	for _, c := range lacking {
+		part := importPart{to: c.Ref(), batches: p.batches, foreign: true}
+		err := part.write()
+		if err == nil {
+			err = cmp.Or(t.env.metadata.Persist(), part.sync())
+		}
+		if err != nil && !c.isDeleted() {
+			return err
+		}
+	}
+	return nil
 }
 
 // put writes the messages to the disk queue. After an error, none of them is queued.
@@ -172,6 +200,8 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 		for i, m := range messages {
 			m.ID = env.ids.ID(number + uint64(i))
 		}
+	}
+	if p.foreign || p.backfills { // a size limit must neither drop these messages nor refuse publishes because of them
 		p.to.recoverUpTo(highestNumber(messages))
 	}
 
@@ -191,7 +221,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	err = t.withOrigins(batch, origins, 1, func() error {
 		receipt = t.replicate(t.replicatedQueues(channels), batch, origins)
 		_, err := enqueue(batch, movedOnDisk)
-		if err != nil && p.foreign { // a restored message stays in the ledger, so that it is restored again
+		if err != nil && (p.foreign || p.backfills) { // a restored message stays in the ledger, so that it is restored again
 			p.to.replication.withdraw(batch)
 		}
 		return err

@@ -93,20 +93,22 @@ func (q *queueLog) save() {
 	}
 }
 
-// reportQueueLocked reports that a channel exists, or the topic if c is nil, and whether it is paused on
-// this nsqd alone.
+// reportQueueLocked reports that a channel exists, or the topic if c is nil, whether it is paused on
+// this nsqd alone, and its part in a retention.
 func (t *Topic) reportQueueLocked(c *Channel) {
 	q, name, paused := &t.backlog.replication, "", t.paused
+	retains := t.retention != nil
 	if c != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		q, name, paused = &c.backlog.replication, c.name, c.paused
+		retains = c.backfilling
 		if c.deleted {
 			return
 		}
 	}
 	if q.log != nil && !t.closing {
-		q.log.Open(replication.Queue{Name: q.queue, Paused: paused && !t.subscription.Paused(name)})
+		q.log.Open(replication.Queue{Name: q.queue, Paused: paused && !t.subscription.Paused(name), Retention: retains})
 	}
 }
 

@@ -32,10 +32,16 @@ func (q *replicationQueues) find(queue string) (_ Ref, found bool) {
 	if !isChannel {
 		return t.Ref(), true
 	}
-	if c := t.FindChannel(channel); c != nil {
-		return c.Ref(), true
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.channels[channel]
+	if channel == replication.RetainedChannel {
+		c = t.retainedLocked()
 	}
-	return Ref{}, false
+	if c == nil {
+		return Ref{}, false
+	}
+	return c.Ref(), true
 }
 
 // IDs implements replication.Queues.
@@ -45,11 +51,17 @@ func (q *replicationQueues) IDs() replication.IDs { return q.env.ids }
 func (q *replicationQueues) Create(queues []replication.Queue) error {
 	topics := make(map[string]bool)
 	channels := make(map[string][]datapath.SavedChannel)
+	retaining := make(map[string]bool) // by topic: whether it has retained messages
 	for _, queue := range queues {
 		topic, channel, isChannel := strings.Cut(queue.Name, ":")
 		topics[topic] = topics[topic] || (!isChannel && queue.Paused)
-		if isChannel {
+		switch {
+		case channel == replication.RetainedChannel:
+			retaining[topic] = true
+		case isChannel:
 			channels[topic] = append(channels[topic], datapath.SavedChannel{Name: channel, Paused: queue.Paused})
+		case queue.Retention && !retaining[topic]:
+			retaining[topic] = false
 		}
 	}
 
@@ -67,6 +79,9 @@ func (q *replicationQueues) Create(queues []replication.Queue) error {
 		}
 		if err != nil {
 			return err
+		}
+		if used, retains := retaining[name]; retains { // last, so that the channels above get no backfill
+			t.retain(used)
 		}
 	}
 	return nil

@@ -40,25 +40,29 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	if !found || !b.Durable() {
 		return new(queueSnapshot)
 	}
+	return b.snapshot(newestFirst)
+}
 
-	t := b.topic
+// snapshot is replication.Queues.Snapshot for a durable queue.
+func (q Ref) snapshot(newestFirst bool) *queueSnapshot {
+	t := q.topic
 	t.dead.snapshots.Add(1)
 	t.excludePuts()()
 
 	// With the disk lock, no message is between the disk and memory.
-	b.mu.Lock()
-	b.acquireDiskUnlocking()
-	messages, packed := b.inMemoryLocked()
+	q.mu.Lock()
+	q.acquireDiskUnlocking()
+	messages, packed := q.inMemoryLocked()
 	messages = slices.DeleteFunc(messages, (*Message).unloaded)
 	s := &queueSnapshot{
-		queues: []string{queue}, disk: b.store.Snapshot(),
-		deadlines: b.store.deadlines, pressure: b.pressure, dead: &t.dead,
+		queues: []string{q.store.name}, disk: q.store.Snapshot(),
+		deadlines: q.store.deadlines, pressure: q.pressure, dead: &t.dead,
 	}
-	if b.hasStoredBodiesLocked() {
-		s.parked = b.channel.snapshotParkedLocked()
+	if q.hasStoredBodiesLocked() {
+		s.parked = q.channel.snapshotParkedLocked()
 	}
-	b.releaseDiskLocked()
-	b.mu.Unlock()
+	q.releaseDiskLocked()
+	q.mu.Unlock()
 
 	slices.SortFunc(messages, func(a, b *Message) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	s.memory = append(singles(messages), packed...)

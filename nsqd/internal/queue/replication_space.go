@@ -69,3 +69,6 @@ func (q *replicationQueues) Reclaim(queue string) {
 		b.store.GiveBack()
 	}
 }
+
+// EndRetentions implements replication.Queues.
+func (q *replicationQueues) EndRetentions() { q.env.retentions.abortAll(errReplicaFull) }

@@ -52,7 +52,12 @@ func (tt *topicTable) stats(f stats.Filter) (topics []stats.Topic) {
 func (t *Topic) stats(f stats.Filter) stats.Topic {
 	all := newStream(t.env.opts)
 	channels := []stats.Channel{}
+	var retained int64
 	for _, c := range t.sorted() {
+		if c.retention != nil {
+			retained = c.unfinished()
+			continue
+		}
 		stats := c.stats(f, all)
 		if f.Channel == "" || f.Channel == c.name {
 			channels = append(channels, stats)
@@ -81,7 +86,13 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 		}
 	}
 
+	var retention *stats.Retention
+	if aborted := t.retentionAborted.Load(); t.retention != nil || aborted != 0 {
+		retention = &stats.Retention{Active: t.retention != nil, Messages: retained, Aborted: aborted}
+	}
+
 	return stats.Topic{
+		Retention:    retention,
 		Progress:     queue,
 		Policy:       t.backlog.policyStatusLocked(),
 		Name:         t.name,

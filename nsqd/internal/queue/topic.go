@@ -26,9 +26,10 @@ type Topic struct {
 	ephemeral    bool
 	subscription *lookup.Subscription // changes of channels are reported to it under mu
 
-	messages, bytes atomic.Uint64 // published
-	lastPublish     atomic.Int64  // Unix seconds; 0 for never
-	packer          packer
+	messages, bytes  atomic.Uint64 // published
+	lastPublish      atomic.Int64  // Unix seconds; 0 for never
+	retentionAborted atomic.Int64  // when a retention last ended early, in Unix seconds; 0 for never
+	packer           packer
 
 	// publishing counts the publishes in progress. None starts once closing is set.
 	publishing sync.WaitGroup
@@ -60,6 +61,8 @@ type Topic struct {
 	receiving    int           // moves into the topic or its channels that are in progress
 	pumpStopped  *sync.Cond    // broadcast when the pump or such a move ends
 	pumpWake     chan struct{} // signals the pump to check the channels' capacity again
+
+	retention *retention // nil unless the topic retains its first messages
 
 	namesListedFrom int64 // the first version of nsqd.dat that lists the topic and all its durable channels
 }
@@ -148,10 +151,21 @@ func (t *Topic) updateDestinationsLocked() {
 	case !t.hasReceiverLocked():
 		t.updateViewersLocked()
 	default:
-		t.destinations = slices.Collect(maps.Values(t.channels))
+		t.destinations = t.withRetainedLocked(slices.Collect(maps.Values(t.channels)))
+		if t.retention != nil {
+			t.retention.useLocked()
+		}
 	}
 	t.startPumpLocked()
 	t.wakePump()
+}
+
+// withRetainedLocked appends the channel with the retained messages, if there is one.
+func (t *Topic) withRetainedLocked(channels []*Channel) []*Channel {
+	if c := t.retainedLocked(); c != nil {
+		return append(channels, c)
+	}
+	return channels
 }
 
 // closeUnused marks the topic as closing unless it has ordinary channels, and reports whether it did.
@@ -179,8 +193,9 @@ func (t *Topic) SetPaused(paused bool) error {
 	return t.persistSetting("")
 }
 
-// Empty drops the messages queued in the topic itself. Its channels keep their messages.
+// Empty drops the messages queued in the topic itself, and ends its retention. Its channels keep their messages.
 func (t *Topic) Empty() error {
+	t.endRetention()
 	defer t.backlog.replication.save()
 	defer t.excludePuts()()
 	return t.backlog.empty(t.cancelLoansLocked)
@@ -223,13 +238,17 @@ func (t *Topic) beginClose() []*Channel {
 	t.mu.Lock()
 	t.closing = true
 	t.updateDestinationsLocked()
+	t.mu.Unlock()
+	t.endRetention()
+
+	t.mu.Lock()
 	for len(t.busy) > 0 {
 		t.busyChanged.Wait()
 	}
 	for t.pumping || t.receiving > 0 {
 		t.pumpStopped.Wait()
 	}
-	channels := slices.Collect(maps.Values(t.channels))
+	channels := t.withRetainedLocked(slices.Collect(maps.Values(t.channels)))
 	t.mu.Unlock()
 	t.publishing.Wait()
 	return channels
@@ -275,7 +294,7 @@ func (t *Topic) flush() error {
 	for t.pumping {
 		t.pumpStopped.Wait()
 	}
-	channels := slices.Collect(maps.Values(t.channels))
+	channels := t.withRetainedLocked(slices.Collect(maps.Values(t.channels)))
 	t.mu.Unlock()
 	t.publishing.Wait()
 

@@ -1,6 +1,11 @@
 package queue
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+
+	"nsqraft/nsqd/internal/replication"
+)
 
 // Channel returns the named channel, and creates it if necessary. name must be valid. A channel that
 // was copied from the registry becomes an ordinary one.
@@ -86,7 +91,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	// Opening the files must not block publishes, so only the name stays reserved.
 	t.busy[name] = true
 	t.mu.Unlock()
-	c, err = newChannel(t, name, paused)
+	c, err = newChannel(t, name, paused, nil)
 	t.mu.Lock()
 	delete(t.busy, name)
 	t.busyChanged.Broadcast()
@@ -105,6 +110,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if t.subscription.ChannelCreated(name, copied) {
 		t.followPauseLocked(name, true)
 	}
+	t.beginBackfillLocked(c)
 	t.reportQueueLocked(c)
 	t.updateDestinationsLocked()
 	return c, !copied, nil
@@ -164,6 +170,9 @@ func (t *Topic) deleteIfUnused(c *Channel) {
 func (t *Topic) detachLocked(c *Channel) {
 	t.noteUnsaved(c.name)
 	delete(t.channels, c.name)
+	if t.retention != nil && !c.ephemeral {
+		t.retention.deleted[c.name] = true
+	}
 	t.busy[c.name] = true
 	t.updateDestinationsLocked()
 }
@@ -186,4 +195,16 @@ func (t *Topic) discard(c *Channel) error {
 		err = errors.Join(err, t.table.deleteIfUnused(t))
 	}
 	return err
+}
+
+// openStored is Channel for a name that comes from a replica or the rescue file, and may be that of the retained
+// messages.
+func (t *Topic) openStored(name string) (*Channel, error) {
+	if name != replication.RetainedChannel {
+		return t.Channel(name)
+	}
+	if c := t.retain(true); c != nil {
+		return c, nil
+	}
+	return nil, fmt.Errorf("retain the first messages of %s: %w", t.name, ErrClosing)
 }

@@ -73,7 +73,7 @@ func (t *Topic) saved() datapath.SavedTopic {
 	defer t.mu.Unlock()
 	saved := datapath.SavedTopic{
 		Name: t.name, Paused: t.paused, PausedAt: int64(t.pausedAt),
-		DeadLetters: t.deadLetters, Subscription: t.subscription.State(),
+		DeadLetters: t.deadLetters, Subscription: t.subscription.State(), Retention: t.savedRetentionLocked(),
 	}
 	for _, c := range byName(t.channels) {
 		if c.ephemeral {

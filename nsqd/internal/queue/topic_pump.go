@@ -106,7 +106,8 @@ func (t *Topic) runPump() {
 	}
 }
 
-// awaitPump waits until the pump has ended its last batch. The server must be stopping. mu is not held.
+// awaitPump waits until the pump has ended its last batch. The server must be stopping, or the topic must hold its
+// messages. mu is not held.
 func (t *Topic) awaitPump() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

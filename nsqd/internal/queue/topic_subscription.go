@@ -65,6 +65,9 @@ func (f follower) Apply(next func() lookup.Update) error {
 	t := f.topic
 	t.mu.Lock()
 	u := next()
+	if u.Retain {
+		t.retainLocked()
+	}
 	if t.destinations == nil { // the topic's backlog must reach all of the new channels
 		t.starting++
 		defer t.start()
@@ -110,7 +113,7 @@ func (f follower) Apply(next func() lookup.Update) error {
 	for _, name := range u.Create {
 		errs = append(errs, t.createListed(name))
 	}
-	if u.Save || len(u.Paused) > 0 || len(u.Create) > 0 {
+	if u.Save || u.Retain || len(u.Paused) > 0 || len(u.Create) > 0 {
 		t.saveSoon("")
 	}
 	return errors.Join(errs...)

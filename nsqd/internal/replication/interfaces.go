@@ -19,7 +19,13 @@ type Batch struct {
 	Until  int64  // deferral deadline, in Unix nanoseconds; 0 if not deferred
 
 	Origins bool // the frames include the origins of dead letters; see AppendWithOrigin
+
+	Served []string // only in an Import to a RetainedChannel: the channels that have received the messages
 }
+
+// RetainedChannel names the queue with the first messages of a topic, which it retains for channels that do not exist
+// yet. No durable channel can have this name. If version 0.12.0 creates the channel, it collects no backlog on disk.
+const RetainedChannel = "retained#ephemeral"
 
 // ByQueue groups batches that name one queue each.
 func ByQueue(batches []Batch) map[string][]Batch {
@@ -43,6 +49,8 @@ func (e QueueErrors) Unwrap() error { return e[slices.Min(slices.Collect(maps.Ke
 type Queue struct {
 	Name   string
 	Paused bool // on this nsqd; a pause that the registry holds needs no replication
+
+	Retention bool // a topic retains its first messages; a channel may not have received all of them
 }
 
 // A Log receives the changes of an nsqd's durable queues. Only AwaitReplica and Save block, so the other
@@ -96,6 +104,9 @@ type Queues interface {
 	Awaited(queue string) bool
 	// Reclaim frees the disk space of a queue's finished messages as far as possible.
 	Reclaim(queue string)
+	// EndRetentions deletes the messages of every RetainedChannel soon, because the replica lacks disk space. It does
+	// not block, and does not call the Log.
+	EndRetentions()
 	// Discard drops the messages with these keys, because they were finished elsewhere. Messages in flight
 	// stay. It takes ownership of keys.
 	Discard(queue string, keys *idset.Set)

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	"nsqraft/nsqd/internal/idset"
 )
@@ -147,6 +148,24 @@ func (l ledger) lostIn(topic string) map[string]*idset.Set {
 }
 
 func (a *account) deleted() bool { return a.flags&flagDeleted != 0 }
+
+func (a *account) queue(name string) Queue {
+	return Queue{Name: name, Paused: a.flags&flagPaused != 0, Retention: a.flags&flagRetention != 0}
+}
+
+// served returns the channels that have received the messages of queue, if that is a RetainedChannel.
+func (l ledger) served(queue string) (channels []string) {
+	prefix, retained := strings.CutSuffix(queue, ":"+RetainedChannel)
+	if !retained {
+		return nil
+	}
+	for name, a := range l {
+		if channel, ok := strings.CutPrefix(name, prefix+":"); ok && a.flags&(flagDeleted|flagRetention) == 0 {
+			channels = append(channels, channel)
+		}
+	}
+	return channels
+}
 
 // records yields records of the given kinds that reproduce the ledger, in a fixed order.
 func (l ledger) records(kinds ...recordKind) iter.Seq[record] {

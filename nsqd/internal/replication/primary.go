@@ -210,6 +210,9 @@ func (p *Primary) Open(q Queue) {
 	if q.Paused {
 		flags |= flagPaused
 	}
+	if q.Retention {
+		flags |= flagRetention
+	}
 	if !p.open[q.Name] || known != flags {
 		p.open[q.Name] = true
 		p.dirty = true
@@ -262,7 +265,7 @@ func (p *Primary) missingQueues(remote ledger) (missing []Queue) {
 		case theirs.deleted():
 			p.ledger.account(name).flags = flagDeleted
 		default:
-			missing = append(missing, Queue{name, theirs.flags&flagPaused != 0})
+			missing = append(missing, theirs.queue(name))
 		}
 	}
 	return missing

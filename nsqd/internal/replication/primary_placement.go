@@ -465,6 +465,9 @@ func (p *Primary) awaitHolder(l *Link, was phase, err error) {
 func (p *Primary) noteFailure(l *Link, was phase, err error) {
 	full, busy := isFull(err), isBusy(err)
 	catchingUp := was != greeting && was != synced
+	if full && (was != greeting || p.refusing()) { // otherwise another candidate may have the space
+		p.o.Queues.EndRetentions()
+	}
 	if full && catchingUp { // the estimate may be too low, or the disk has filled meanwhile
 		p.placement.separateUntil = p.o.Now().Add(outgrownRetry << p.placement.outgrown)
 		p.placement.outgrown = min(p.placement.outgrown+1, 8)

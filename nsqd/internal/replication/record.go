@@ -28,9 +28,10 @@ const (
 )
 
 const (
-	flagPaused   = 1 << 0
-	flagDeleted  = 1 << 1
-	flagForwards = 1 << 2 // see Log.Forward
+	flagPaused    = 1 << 0
+	flagDeleted   = 1 << 1
+	flagForwards  = 1 << 2 // see Log.Forward
+	flagRetention = 1 << 3 // see Queue.Retention
 )
 
 // A record is one change of the queues. It is encoded as its kind, a 4-byte length, the names of its

@@ -178,6 +178,10 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 		batches = slices.DeleteFunc(batches, func(b Batch) bool { return failed[b.Queues[0]] != nil })
 	}
 
+	for i, b := range batches {
+		batches[i].Served = c.store.ledger.served(b.Queues[0])
+	}
+
 	// The error of Import concerns either the queues that it lists, or all of them.
 	errAll := c.r.o.Queues.Import(batches)
 	if some, ok := errors.AsType[QueueErrors](errAll); ok {
@@ -321,7 +325,7 @@ func (l ledger) queuesInUse() []Queue {
 func (l ledger) queuesOf(topics map[string]bool) (queues []Queue) {
 	for _, name := range l.names() {
 		if a := l[name]; topics[topicOf(name)] && (!a.deleted() || !a.unfinished.Empty()) {
-			queues = append(queues, Queue{name, a.flags&flagPaused != 0})
+			queues = append(queues, a.queue(name))
 		}
 	}
 	return queues

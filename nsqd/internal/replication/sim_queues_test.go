@@ -137,7 +137,7 @@ func (q *simQueues) newID() (id [16]byte) {
 func (q *simQueues) ensure(name string, paused bool) *simQueue {
 	if q.storage[name] == nil {
 		q.storage[name] = &simQueue{paused: paused}
-		q.primary.Open(Queue{name, paused})
+		q.primary.Open(Queue{Name: name, Paused: paused})
 	}
 	return q.storage[name]
 }
@@ -282,6 +282,7 @@ func (q *simQueues) Awaited(queue string) bool {
 	return q.awaited[queue] && len(q.storage[queue].current) == 0
 }
 func (q *simQueues) Reclaim(string)       {}
+func (q *simQueues) EndRetentions()       {}
 func (q *simQueues) Published() bool      { return q.published }
 func (q *simQueues) SetFailure(err error) { q.unhealthy = err }
 

@@ -274,7 +274,7 @@ func (s *simulation) publish(p *process) {
 
 func (s *simulation) setPaused(p *process, paused bool) {
 	p.host.storage[simTopic].paused = paused
-	p.primary.Open(Queue{simTopic, paused})
+	p.primary.Open(Queue{Name: simTopic, Paused: paused})
 }
 
 func (s *simulation) consume(p *process, channel int, finish bool) {

@@ -273,7 +273,7 @@ func (w *world) bootWith(h *host, copies int) {
 	}
 	h.process, h.stopped = p, false
 	for _, name := range h.storage.names() {
-		p.primary.Open(Queue{name, h.storage[name].paused})
+		p.primary.Open(Queue{Name: name, Paused: h.storage[name].paused})
 	}
 	p.primary.Start()
 	ctx := context.Background()

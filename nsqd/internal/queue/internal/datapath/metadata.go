@@ -65,9 +65,16 @@ type SavedTopic struct {
 	Channels []SavedChannel `json:"channels"`
 
 	// These are optional. Upstream nsqd ignores and drops them.
-	PausedAt     int64         `json:"paused_ts,omitempty"`    // in Unix seconds
-	DeadLetters  bool          `json:"dead_letters,omitempty"` // it is a dead-letter topic
-	Subscription *lookup.State `json:"subscription,omitempty"`
+	PausedAt     int64           `json:"paused_ts,omitempty"`    // in Unix seconds
+	DeadLetters  bool            `json:"dead_letters,omitempty"` // it is a dead-letter topic
+	Subscription *lookup.State   `json:"subscription,omitempty"`
+	Retention    *SavedRetention `json:"retention,omitempty"` // nil unless the topic retains its first messages
+}
+
+// A SavedRetention is the state of a topic that retains its first messages.
+type SavedRetention struct {
+	Backfills []string `json:"backfills,omitempty"` // the channels that may not have received all of them yet
+	Deleted   []string `json:"deleted,omitempty"`   // the channels that were deleted meanwhile, and do not receive them
 }
 
 // A SavedChannel is a channel of a SavedTopic.

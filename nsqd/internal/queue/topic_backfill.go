@@ -1,0 +1,157 @@
+package queue
+
+import (
+	"errors"
+	"io"
+	"time"
+
+	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// A backfill copies a topic's retained messages to a new channel. The topic holds its messages until the backfill has
+// a snapshot, so the channel receives each message once: from the snapshot, or from the topic. A channel thus never
+// depends on the retention for a message that is newer than itself.
+//
+// nsqd.dat and the replica mark the channel until its copies are durable. After a restart or a failover, a marked
+// channel receives all retained messages again.
+
+const (
+	// orderedBackfill is how many bytes a backfill copies before it releases the topic's hold. Up to this size, the
+	// channel receives its messages in order. A longer hold would delay the other channels.
+	orderedBackfill = 4 << 20
+	// backfillPoll is the interval at which a backfill checks whether it may continue.
+	backfillPoll = 50 * time.Millisecond
+)
+
+// owesLocked reports whether a channel that has not received the retained messages should get them.
+func (r *retention) owesLocked(c *Channel) bool { return !c.ephemeral && !r.deleted[c.name] }
+
+// beginBackfillLocked starts a backfill of c, which has not received the retained messages, if it needs one.
+func (t *Topic) beginBackfillLocked(c *Channel) {
+	r := t.retention
+	if r == nil || !r.used || r.expired || !r.owesLocked(c) {
+		return
+	}
+	c.backfilling = true
+	t.starting++
+	t.updateDestinationsLocked()
+	b := &backfill{retention: r, from: r.channel.Ref(), to: c, held: true}
+	r.backfills.Go(b.run)
+}
+
+// endBackfill removes the channel's mark, which also stops a running backfill.
+func (c *Channel) endBackfill() {
+	t := c.topic
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c.backfilling {
+		c.backfilling = false
+		t.reportQueueLocked(c)
+		t.noteUnsaved(c.name)
+		t.saveSoon(c.name)
+	}
+}
+
+// A backfill is owned by its goroutine.
+type backfill struct {
+	*retention
+	from Ref
+	to   *Channel
+
+	held     bool // it has not released the topic's hold yet
+	snapshot *queueSnapshot
+	copied   int                 // bytes
+	receipt  replication.Receipt // of the last batch
+}
+
+func (b *backfill) run() {
+	err := b.copyAll()
+	b.release()
+	if b.snapshot != nil {
+		b.snapshot.Close()
+	}
+	b.receipt.Wait()
+	if err == nil && b.copied > 0 {
+		err = b.topic.env.syncStores(b.to.backlog.store)
+	}
+
+	b.topic.mu.Lock()
+	interrupted := err != nil && b.topic.isEndingLocked()
+	b.topic.mu.Unlock()
+	if interrupted { // the next start repeats the backfill
+		return
+	}
+	if err != nil && !b.to.isDeleted() && !errors.Is(err, ErrClosing) {
+		b.abort(err)
+	}
+	b.to.endBackfill()
+}
+
+func (b *backfill) release() {
+	if b.held {
+		b.held = false
+		b.topic.start()
+	}
+}
+
+// copyAll returns nil when the channel has all messages, or no longer needs them.
+func (b *backfill) copyAll() error {
+	t := b.topic
+	t.awaitPump()
+	t.putting.Lock()   // waits for the publishes that have chosen their destinations without the channel
+	t.putting.Unlock() //nolint:staticcheck // only the wait matters
+
+	for b.ctx.Err() == nil {
+		t.mu.Lock()
+		wanted := b.to.backfilling
+		t.mu.Unlock()
+		if !wanted {
+			return nil
+		}
+		if err := b.step(); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return b.ctx.Err()
+}
+
+// step copies one batch, or waits briefly while a replica may deliver the same messages. It counts as a move, so that
+// a hand-over and a shutdown wait for it. It returns io.EOF after the last batch.
+func (b *backfill) step() error {
+	b.from.mu.Lock()
+	if !b.from.mayRemoveLocked() {
+		b.from.mu.Unlock()
+		ctxtime.Sleep(b.ctx, backfillPoll)
+		return nil
+	}
+	b.from.moves.begin(queueSize{})
+	b.from.mu.Unlock()
+	defer func() {
+		b.from.mu.Lock()
+		defer b.from.mu.Unlock()
+		b.from.moves.end(queueSize{})
+	}()
+
+	if b.snapshot == nil {
+		b.snapshot = b.from.snapshot(false)
+	}
+	batches, err := b.snapshot.Next()
+	if err != nil {
+		return err
+	}
+	part := importPart{to: b.to.Ref(), batches: batches, backfills: true}
+	receipt, err := part.put()
+	b.receipt.Wait() // keeps the backfill one batch ahead of the replica
+	b.receipt = receipt
+
+	for _, batch := range batches {
+		b.copied += len(batch.Frames)
+	}
+	if b.copied >= orderedBackfill {
+		b.release()
+	}
+	return err
+}
