@@ -80,6 +80,8 @@ type TopicStats struct {
 	E2ELatency *LatencyStats   `json:"e2e_processing_latency"`
 	Progress   *progress.Queue `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
 	Policy     *policy.Status  `json:"policy,omitempty"`   // of the topic's own queue; nil if it never had a policy
+
+	Retention *stats.Retention `json:"retention,omitempty"` // nsqraft only
 }
 
 // HasOrdinaryChannel reports whether the topic has a channel that is neither a copy from the registry

@@ -91,7 +91,8 @@ func (l *List) Add(e Entry) {
 	if r.until.Sub(old.until) < renewal {
 		return
 	}
-	if r.pattern = old.pattern; r.pattern == nil && w.Topic == "" {
+	r.pattern = old.pattern
+	if r.pattern == nil && w.Topic == "" {
 		var err error
 		if r.pattern, err = regexp.Compile(w.Pattern); err != nil {
 			return

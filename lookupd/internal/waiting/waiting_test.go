@@ -65,7 +65,8 @@ func TestFullListAwaitsEveryTopicAndRecovers(t *testing.T) {
 				l.Note(wait(fmt.Sprint("t", i)))
 			}
 			time.Sleep(renewal)
-			if l.Note(wait("t0")); l.Awaited(topic("other")) {
+			l.Note(wait("t0"))
+			if l.Awaited(topic("other")) {
 				t.Errorf("%d waits and a renewal cover an unrelated topic", limit)
 			}
 			for i := range 10 {
@@ -76,7 +77,8 @@ func TestFullListAwaitsEveryTopicAndRecovers(t *testing.T) {
 			}
 
 			time.Sleep(lifetime)
-			if l.Note(wait("next")); l.Awaited(topic("other")) || len(l.topics)+len(l.patterns) != 1 {
+			l.Note(wait("next"))
+			if l.Awaited(topic("other")) || len(l.topics)+len(l.patterns) != 1 {
 				t.Errorf("after their expiry, %d waits remain", len(l.topics)+len(l.patterns))
 			}
 		})
@@ -110,7 +112,8 @@ func TestListsExchangeTheirChangesInPartsAndThenRest(t *testing.T) {
 			}
 		}
 		before := a.Version()
-		if pass(b, a); a.Version() != before {
+		pass(b, a)
+		if a.Version() != before {
 			t.Error("the waits changed the list from which they came")
 		}
 	})

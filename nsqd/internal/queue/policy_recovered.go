@@ -3,6 +3,7 @@ package queue
 import (
 	"sync/atomic"
 
+	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
@@ -139,11 +140,18 @@ func (b *backlog) putStored(batch []chunk) error {
 // number is the highest. Under a drop-oldest limit, they and all older messages become recovered ones. mu
 // is not held.
 func (q Ref) recoverUpTo(number uint64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if e := q.enforcer.Load(); e == nil || !e.dropsOldestLocked() {
+	if q.enforcer.Load().currentPolicy().Overflow == policy.DropOldest {
+		q.exemptUpTo(number)
+	}
+}
+
+// exemptUpTo is recoverUpTo for either kind of size limit.
+func (q Ref) exemptUpTo(number uint64) {
+	if !q.enforcer.Load().currentPolicy().Limited() {
 		return
 	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	q.acquireDiskUnlocking()
 	q.releaseDiskLocked()
 	q.recovered.raise(number)

@@ -22,7 +22,7 @@ type importPart struct {
 	queue     string
 	batches   []replication.Batch
 	foreign   bool // the messages get new IDs
-	backfills bool // the messages are this nsqd's retained ones
+	backfills bool // the messages are retained ones, for a channel that lacks them
 
 	to  Ref
 	err error // of the first step that failed
@@ -158,7 +158,7 @@ func (p *importPart) passRetained() error {
 	t.mu.Unlock()
 
 	for _, c := range lacking {
-		part := importPart{to: c.Ref(), batches: p.batches, foreign: true}
+		part := importPart{to: c.Ref(), batches: p.batches, foreign: true, backfills: true}
 		err := part.write()
 		if err == nil {
 			err = cmp.Or(t.env.metadata.Persist(), part.sync())
@@ -201,7 +201,9 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 			m.ID = env.ids.ID(number + uint64(i))
 		}
 	}
-	if p.foreign || p.backfills { // a size limit must neither drop these messages nor refuse publishes because of them
+	if p.backfills { // a size limit must neither drop these messages nor refuse publishes because of them
+		p.to.exemptUpTo(highestNumber(messages))
+	} else if p.foreign {
 		p.to.recoverUpTo(highestNumber(messages))
 	}
 

@@ -23,6 +23,6 @@ var replicationPatches = []patch{
 		`if !l.sameDomain && defect.On(defect.StayInZone) { return nil }`),
 	before("nsqd/internal/replication", `old.end(errMoved)`,
 		`if defect.On(defect.AbruptMove) { p.endSwitchover() }`),
-	{"nsqd/internal/replication", `Queue{name, a.flags&flagPaused != 0}`,
-		`Queue{name, a.flags&flagPaused != 0 && !defect.On(defect.ImportUnpaused)}`},
+	{"nsqd/internal/replication", `queues = append(queues, a.queue(name))`,
+		`q := a.queue(name); q.Paused = q.Paused && !defect.On(defect.ImportUnpaused); queues = append(queues, q)`},
 }
