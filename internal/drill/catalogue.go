@@ -249,6 +249,10 @@ var Catalogue = []*Drill{
 	{Name: "nsqd-drain", Needs: kinds(env.Drain), NSQD: true,
 		Explain: "drain an nsqd whose consumers are slow, and kill it after 10 s, as Docker does; it loses no message",
 		script:  interruptedDrain, kills: []damage{killsNSQD}},
+	{Name: "new-topics", Needs: kinds(env.Kill), NSQD: true, local: true,
+		Explain: "start consumers before their topics exist, publish, and kill -9 an nsqd and a follower; " +
+			"every channel receives every message",
+		script: newTopics, kills: []damage{killsMember, killsNSQD}},
 	{Name: "poison-message", Stock: true, NSQD: true, requeues: true,
 		Explain: "a consumer with RDY 1 always requeues one message; the backlog behind it is still delivered",
 		script:  poisonMessage},
@@ -364,6 +368,23 @@ func nsqdCrash(inj *injector) {
 	x := inj.beginOnBacklog(env.Fault{Kind: env.Kill}, inj.nsqd())
 	inj.hold(brief)
 	inj.endAll(x)
+}
+
+// newTopics kills an nsqd and a follower while only some consumers of new topics have found them.
+func newTopics(inj *injector) {
+	nsqd, member := inj.nsqd(), inj.follower()
+	hurry := inj.load.Slow() // as in beginOnBacklog, whose wait would delay the faults
+	defer hurry()
+	inj.do(func(ctx context.Context) error {
+		return inj.load.ConsumeNewTopics(ctx, func() error {
+			kill := env.Fault{Kind: env.Kill}
+			faults := []*injectedFault{inj.begin(kill, nsqd), inj.begin(kill, member)}
+			hurry()
+			inj.hold(down)
+			inj.endAll(faults...)
+			return inj.err
+		})
+	})
 }
 
 // eachOf injects a fault of kind k into each named node in turn, pausing after each.

@@ -120,7 +120,7 @@ func TestSingleAddressDetectsAnOmittedNSQDAndRestoresItsAddresses(t *testing.T) 
 }
 
 func TestLocalDrillsAreSkippedOnOtherClusters(t *testing.T) {
-	for _, name := range []string{"single-address", "snapshot-interrupted"} {
+	for _, name := range []string{"single-address", "snapshot-interrupted", "new-topics"} {
 		if missing(newFakeCluster(), Named(name), Options{}) == "" {
 			t.Errorf("%s runs on a cluster that nsqdrill did not start", name)
 		}

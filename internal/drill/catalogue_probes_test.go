@@ -36,6 +36,8 @@ func (m *fakeCluster) DelayDeletions(_ context.Context, _, _ string, inject, hea
 	return true, heal()
 }
 
+func (m *fakeCluster) ConsumeNewTopics(_ context.Context, faults func() error) error { return faults() }
+
 func (m *fakeCluster) StartTime(context.Context, string) (int64, error) { return 1, nil }
 
 func (m *fakeCluster) DataID(context.Context, string) (string, error) { return "id", nil }

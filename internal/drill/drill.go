@@ -156,6 +156,7 @@ type load interface {
 	DeletePending(ctx context.Context, partitioned, connected string, heal func() error) error
 	DelayDeletions(ctx context.Context, delayed, connected string, inject, heal func() error) (timedOut bool, err error)
 	Poison(ctx context.Context, nsqd string) (history.Probe, error)
+	ConsumeNewTopics(ctx context.Context, faults func() error) error
 	Held(ctx context.Context, nsqd string) ([]history.Held, error)
 	StartTime(ctx context.Context, nsqd string) (int64, error)
 	DataID(ctx context.Context, nsqd string) (string, error)

@@ -120,6 +120,7 @@ var bounds = map[string]Bound{
 	"soup":                 {WriteGap: 8 * time.Second, LeaderChanges: anyNumber}, // both faults overlap for 3 s, plus 5 s
 	"hung-lookupd":         {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"single-address":       {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
+	"new-topics":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"nsqd-crash":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"nsqd-stop":            {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"nsqd-pause":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},

@@ -20,10 +20,11 @@ type messages struct {
 	order     []*Op
 	channels  map[channelAt]time.Duration // the time from which each channel is known to exist
 	received  map[[2]string]int           // number of deliveries, by channel and message
+	abandoned map[string]bool             // topics whose consumers stopped early; see Poll
 }
 
 // checkMessages checks that every acknowledged message reaches every channel that existed when
-// it was published, and that no other message is delivered.
+// it was published or whose consumer was waiting for the topic, and that no other message is delivered.
 func checkMessages(e *evidence) []*finding {
 	delivered := newFinding("messages/delivered", true,
 		"Every acknowledged message is delivered at least once to each channel. "+
@@ -31,7 +32,10 @@ func checkMessages(e *evidence) []*finding {
 	known := newFinding("messages/nothing-from-nowhere", true, "Every delivered message was published, and its body is unchanged.")
 	twice := newFinding("messages/duplicates", false, "Duplicate deliveries are counted but allowed, because NSQ delivers at least once.")
 
-	m := &messages{published: make(map[string]*Op), channels: make(map[channelAt]time.Duration), received: make(map[[2]string]int)}
+	m := &messages{
+		published: make(map[string]*Op), channels: make(map[channelAt]time.Duration), received: make(map[[2]string]int),
+		abandoned: make(map[string]bool),
+	}
 	acknowledged := m.read(e)
 	m.fromNowhere(e, known)
 	m.lost(e, delivered)
@@ -77,6 +81,9 @@ func (m *messages) read(e *evidence) (acknowledged int) {
 			if op.Outcome == Done && slices.Contains(e.run.Header.NSQDs, op.Node) {
 				m.knows(op, e.wipeCount(op.Node, op.Return))
 			}
+		case Poll:
+			m.knows(op, e.wipeCount(op.Node, op.Return))
+			m.abandoned[op.Topic] = op.Outcome != Done
 		case Receive:
 			if from := m.published[op.Message]; from != nil {
 				m.knows(op, e.wipeCount(op.Node, from.Call))
@@ -161,6 +168,10 @@ func (m *messages) lost(e *evidence, f *finding) {
 			}
 			f.seen++
 			if m.received[[2]string{c.topic + "/" + c.channel, op.Message}] > 0 {
+				continue
+			}
+			if m.abandoned[c.topic] {
+				f.markInconclusive("the consumers of topic %s stopped before their channels were empty", c.topic)
 				continue
 			}
 			if destroyed.excuses(e, op, c) || backlog.excuses(c) {

@@ -26,6 +26,10 @@ const (
 	Publish       Kind = "publish"
 	Receive       Kind = "receive" // Error, if set, describes how the body differs from the published one
 	Finish        Kind = "finish"
+
+	// Poll states that a consumer of Channel had looked up Topic before the topic existed, so all messages
+	// of Node must reach it. It is Unknown if the consumer stopped before the channel was empty.
+	Poll Kind = "poll"
 )
 
 // An Outcome is the result of a call as far as the client can know it.

@@ -151,7 +151,7 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 			return
 		}
 
-		op := w.received(client, ownChannel, m)
+		op := w.received(client, w.names.messages(), ownChannel, m)
 		if w.slow.Load() {
 			ctxtime.Sleep(w.run, slowConsumerDelay)
 		}
@@ -171,10 +171,10 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 }
 
 // received records the delivery of m and returns the recorded operation.
-func (w *Workload) received(client int, channel string, m *nsq.Message) history.Op {
+func (w *Workload) received(client int, topic, channel string, m *nsq.Message) history.Op {
 	name, wrong := messageName(m.Body)
 	op := history.Op{Kind: history.Receive, Client: client, Node: w.publishedTo(name), Call: w.rec.Now(), Outcome: history.Done,
-		Topic: w.names.messages(), Channel: channel, Message: name, Error: wrong}
+		Topic: topic, Channel: channel, Message: name, Error: wrong}
 	op.Return = op.Call
 	w.record(op)
 	return op
@@ -193,14 +193,15 @@ func (w *Workload) publishedTo(name string) string {
 	return ""
 }
 
-// consumeWithGoNSQ consumes from all nsqds like an application, using go-nsq and its
-// discovery. go-nsq does not report whether a FIN was written, so no Finish is recorded.
-func (w *Workload) consumeWithGoNSQ() {
+// startGoNSQ consumes from all nsqds like an application, using go-nsq and its discovery, until stop is
+// called. It returns after the first lookup. go-nsq does not report whether a FIN was written, so no
+// Finish is recorded.
+func (w *Workload) startGoNSQ(topic, channel string, pollInterval time.Duration) (stop func()) {
 	config := nsq.NewConfig()
 	config.Logger = nil
 	config.UserAgent = "nsqdrill"
 	config.MaxInFlight = maxInFlight
-	config.LookupdPollInterval = findInterval
+	config.LookupdPollInterval = pollInterval
 	config.LookupdPollTimeout = w.limit(requestTimeout)
 	config.DialTimeout = min(w.limit(dialTimeout), time.Minute) // the maximum of go-nsq
 	interval := w.heartbeatInterval()
@@ -212,7 +213,7 @@ func (w *Workload) consumeWithGoNSQ() {
 	config.TlsConfig = w.consumerTLS()
 	config.TlsV1 = config.TlsConfig != nil
 
-	c, err := nsq.NewConsumer(w.names.messages(), gonsqChannel, config)
+	c, err := nsq.NewConsumer(topic, channel, config)
 	if err != nil {
 		panic(err) // the names and configuration are fixed and valid
 	}
@@ -221,7 +222,7 @@ func (w *Workload) consumeWithGoNSQ() {
 	c.SetLookupdHttpClient(w.untilEnd())
 	client := w.rec.Client()
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-		w.received(client, gonsqChannel, m)
+		w.received(client, topic, channel, m)
 		return nil
 	}))
 
@@ -231,8 +232,7 @@ func (w *Workload) consumeWithGoNSQ() {
 		}
 	}
 
-	<-w.run.Done()
-	stopGoNSQ(c, &found)
+	return func() { stopGoNSQ(c, &found) }
 }
 
 // stopGoNSQ stops a consumer promptly. Stop alone blocks while an nsqd hangs.

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"context"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
@@ -60,22 +61,25 @@ func (w *Workload) startMessages() {
 	if w.opts.Messages == 0 || len(w.nsqds) == 0 {
 		return
 	}
+	// A round consists of two calls: a single publish and a batch.
+	interval := time.Second * publishers * perRound / time.Duration(2*w.opts.Messages)
 	for i, n := range w.nsqds {
 		w.goLoad(func() {
 			if !w.makeChannels(n) {
 				return
 			}
 			for k := range publishers {
-				p := &publisher{w: w, nsqd: n, name: fmt.Sprintf("%s%c", n.Name, 'a'+k), rng: w.rng(kindPublisher, i*publishers+k)}
-				for place := range p.clients {
-					p.clients[place] = w.rec.Client()
-				}
-				w.goLoad(func() { p.run(k == 0) })
+				p := w.newPublisher(n, w.names.messages(), fmt.Sprintf("%s%c", n.Name, 'a'+k))
+				delay := time.Duration(w.rng(kindPublisher, i*publishers+k).Int64N(int64(interval)))
+				w.goLoad(func() { p.run(w.load, delay, interval, k == 0) })
 			}
 		})
 	}
 	w.goRun(w.consumeAll)
-	w.goRun(w.consumeWithGoNSQ)
+	w.goRun(func() {
+		defer w.startGoNSQ(w.names.messages(), gonsqChannel, findInterval)()
+		<-w.run.Done()
+	})
 }
 
 // makeChannels creates both channels on n, so that every later message must be delivered on
@@ -113,23 +117,29 @@ type publisher struct {
 	w       *Workload
 	nsqd    *daemon
 	clients [batch]int // one client ID per message of a batch, because a client makes one call at a time
-	name    string
-	rng     *rand.Rand
+	topic   string
+	name    string // prefix of the messages' names; see publishedTo
 
 	count int
 	queue *queueConn // nil while disconnected
 }
 
-// run publishes at the publisher's share of the rate, by TCP or HTTP.
-func (p *publisher) run(tcp bool) {
+func (w *Workload) newPublisher(nsqd *daemon, topic, name string) *publisher {
+	p := &publisher{w: w, nsqd: nsqd, topic: topic, name: name}
+	for place := range p.clients {
+		p.clients[place] = w.rec.Client()
+	}
+	return p
+}
+
+// run waits for delay, and then publishes by TCP or HTTP at each interval until ctx is done.
+func (p *publisher) run(ctx context.Context, delay, interval time.Duration, tcp bool) {
 	defer p.disconnect()
-	// A round consists of two calls: a single publish and a batch.
-	interval := time.Second * publishers * perRound / time.Duration(2*p.w.opts.Messages)
-	if !ctxtime.Sleep(p.w.load, time.Duration(p.rng.Int64N(int64(interval)))) {
+	if !ctxtime.Sleep(ctx, delay) {
 		return
 	}
 	single := false
-	every(p.w.load, interval, func() {
+	every(ctx, interval, func() {
 		n := batch
 		single = !single
 		if single {
@@ -159,7 +169,7 @@ func (p *publisher) publish(n int, by func(op *history.Op, bodies [][]byte)) {
 		names[i] = fmt.Sprintf("%s-%d", p.name, p.count)
 		bodies[i] = messageBody(names[i])
 	}
-	op := history.Op{Kind: history.Publish, Node: p.nsqd.Name, Topic: p.w.names.messages(), Call: p.w.rec.Now()}
+	op := history.Op{Kind: history.Publish, Node: p.nsqd.Name, Topic: p.topic, Call: p.w.rec.Now()}
 	by(&op, bodies)
 	op.Return = p.w.rec.Now()
 	for i, name := range names {
