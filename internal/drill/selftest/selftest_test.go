@@ -67,6 +67,7 @@ var proofs = []proof{
 	{defect.DeliverNothing, "nsqd-stop", "messages/delivered", false},
 	{defect.DropMessages, "nsqd-stop", "messages/delivered", false},
 	{defect.CorruptMessages, "nsqd-stop", "messages/nothing-from-nowhere", false},
+	{defect.NoRetention, "new-topics", "messages/delivered", false},
 	{defect.ForgetCopies, "host-lost", "messages/delivered", false},
 	{defect.NewCopiesOnly, "keeper-lost", "messages/delivered", false},
 }

@@ -37,6 +37,7 @@ const (
 	CorruptMessages Defect = "corrupt-messages"
 	ForgetCopies    Defect = "forget-copies"
 	NewCopiesOnly   Defect = "new-copies-only"
+	NoRetention     Defect = "no-retention"
 
 	// nsqd: where the queues meet replication and policies.
 	UnsyncedImport Defect = "unsynced-import"
@@ -178,4 +179,5 @@ var All = []Description{
 	{CorruptMessages, "nsqd changes a byte of one in 100 messages"},
 	{ForgetCopies, "a replica acknowledges one in 5 replication requests without applying it, once it is in sync"},
 	{NewCopiesOnly, "a primary sends only new messages to a new replica, and not its backlog"},
+	{NoRetention, "a new topic does not retain its first messages for the consumers that are waiting"},
 }

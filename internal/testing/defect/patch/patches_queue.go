@@ -5,6 +5,7 @@ var queuePatches = []patch{
 	before("nsqd/internal/queue", `channels, receipt, err := t.admitAndStore(b, delay)`,
 		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return Pending{topic: t}, nil }
 		if defect.OneIn(100, defect.CorruptMessages) { b.chunks[0].frames[frameHeader] ^= 1 }`),
+	after("nsqd/internal/queue", `func (t *Topic) retainLocked() *retention {`, `if defect.On(defect.NoRetention) { return nil }`),
 
 	before("nsqd/internal/queue", `return p.to.topic.env.syncStores(p.to.store)`,
 		`if defect.On(defect.UnsyncedImport) { return nil }`),
