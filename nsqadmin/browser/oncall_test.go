@@ -3,6 +3,7 @@ package browser
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 )
@@ -42,5 +43,34 @@ func TestPublishersAndOrdinaryNamesFit(t *testing.T) {
 		if name := tb.onFirstScreen(".queues .name a", 1)[0]; name.Bottom-name.Top > 30 {
 			t.Errorf("%s: the channel's name is at %+v, want one line", path, name)
 		}
+	}
+}
+
+func TestChannelPageIdentifiesTheSlowConsumer(t *testing.T) {
+	needBrowser(t)
+	s := newStack(t)
+	s.channel("jobs/work")
+	for _, handling := range []time.Duration{20 * time.Millisecond, 2 * time.Second} {
+		s.consume("jobs", "work", func(*nsq.Message) error {
+			select {
+			case <-time.After(handling):
+			case <-t.Context().Done():
+			}
+			return nil
+		})
+	}
+	s.traffic("jobs", steady(20))
+	tb := newTab(t, s.base)
+	for _, width := range []int64{phoneWidth, laptopWidth} {
+		tb.width(width)
+		tb.open("/topics/jobs/work?sort=-oldest")
+		tb.freezeWhen("the first consumer has an old message and a low rate", `(() => {
+			const table = document.querySelector('table[aria-label=Consumers]')
+			const cell = title => table.rows[1].cells[[...table.rows[0].cells].findIndex(c => c.textContent.trim() === title)].textContent
+			return table !== null && /^\d\d s$/.test(cell('Oldest')) && parseFloat(cell('Fin/s')) < 1
+		})()`)
+		tb.shot(fmt.Sprint("slow-consumer-", width))
+		tb.uncut(".queues")
+		tb.audit("slow consumer")
 	}
 }

@@ -63,6 +63,14 @@ type clientRow struct {
 	Badges               []badge
 }
 
+// Fin returns the consumer's finishes per second, or NaN if its nsqd does not report them.
+func (c clientRow) Fin() float64 { return *cmp.Or(c.FinishRate, new(math.NaN())) }
+
+// OldestAge returns the age of the consumer's oldest in-flight message in nanoseconds, or NaN if it is unknown.
+func (c clientRow) OldestAge() float64 {
+	return *cmp.Or(c.OldestInFlight, new(math.NaN())) * float64(time.Second)
+}
+
 // A badge is a word with an explanation.
 type badge struct{ Word, Why string }
 
@@ -86,6 +94,8 @@ var channelNodeColumns = []column[channelNode]{
 		compare: func(a, b channelNode) int { return cmp.Compare(a.Stats.ClientCount, b.Stats.ClientCount) }},
 }
 
+const sinceVersion13 = "; requires nsqraft's nsqd 0.13.0 or later"
+
 var clientColumns = []column[clientRow]{
 	{Key: "channel", Title: "Channel", compare: func(a, b clientRow) int { return strings.Compare(a.Channel, b.Channel) }},
 	{Key: "client", Title: "Consumer", compare: func(a, b clientRow) int { return strings.Compare(a.Name, b.Name) }},
@@ -96,9 +106,13 @@ var clientColumns = []column[clientRow]{
 		compare: func(a, b clientRow) int { return cmp.Compare(a.ReadyCount, b.ReadyCount) }},
 	{Key: "inflight", Title: "In flight", Number: true,
 		compare: func(a, b clientRow) int { return cmp.Compare(a.InFlightCount, b.InFlightCount) }},
-	{Key: "finished", Title: "Finished", Number: true,
+	{Key: "oldest", Title: "Oldest", Number: true, Help: "age of the consumer's oldest message in flight" + sinceVersion13,
+		compare: func(a, b clientRow) int { return cmp.Compare(a.OldestAge(), b.OldestAge()) }},
+	{Key: "fin", Title: "Fin/s", Number: true, Help: "finishes per second in the last 10 to 20 seconds" + sinceVersion13,
+		compare: func(a, b clientRow) int { return cmp.Compare(a.Fin(), b.Fin()) }},
+	{Key: "finished", Title: "Finished", Number: true, Minor: true,
 		compare: func(a, b clientRow) int { return cmp.Compare(a.FinishCount, b.FinishCount) }},
-	{Key: "requeued", Title: "Requeued", Number: true,
+	{Key: "requeued", Title: "Requeued", Number: true, Minor: true,
 		compare: func(a, b clientRow) int { return cmp.Compare(a.RequeueCount, b.RequeueCount) }},
 	{Key: "messages", Title: "Messages", Number: true, Minor: true,
 		compare: func(a, b clientRow) int { return cmp.Compare(a.MessageCount, b.MessageCount) }},

@@ -32,3 +32,14 @@ func TestRefusedRedriveNamesTheRole(t *testing.T) {
 	s.role = auth.Operator
 	s.post("/dead-letters?topic=orders", "action", "redrive-all").want(t, 403, "requires the role admin in nsqadmin")
 }
+
+// Only one nsqd reports the age and the rate.
+func TestConsumersShowTheirOldestMessageAndFinishRate(t *testing.T) {
+	f := healthyFake()
+	slow := f.clientStats[f.v.Nodes[1].Address].Topics[0].Channels[0].Clients[0]
+	slow.OldestInFlight, slow.FinishRate = new(49.2), new(0.5)
+	text := newSite(t, f, "").get("/topics/orders/billing?sort=-oldest").text()
+	if !regexp.MustCompile(`(?s)In flight Oldest Fin/s Finished .* 12 49 s 0\.50 401,022 .* 12 – – 401,022`).MatchString(text) {
+		t.Errorf("got %s\nwant the slow consumer first, and dashes for the others", text)
+	}
+}
