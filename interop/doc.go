@@ -1,7 +1,7 @@
 // Package interop tests nsqraft's programs as processes on loopback, together with and in
 // comparison to upstream NSQ v1.3.0. It is a separate module, so that nsqraft never depends on
 // upstream NSQ. The tests observe the programs only as a user can. From the main module, they
-// import only helpers that read the shipped settings and create faulty disks.
+// import only helpers that read the shipped settings, create faulty disks and operate on the host.
 //
 //	conformance       protocols, APIs and command lines, compared with upstream
 //	compare           random sequences of operations, compared with upstream

@@ -247,7 +247,7 @@ func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Dura
 		// Use one deadline per daemon, so that a hung daemon does not cost a timeout per file.
 		ctx, cancel := context.WithTimeout(ctx, bundleTimeoutFactor*b.p.daemons.timeout+cpu)
 		defer cancel()
-		folder := o.kind + "/" + fileName(o.address) + "/"
+		folder := o.kind + "/" + format.FileName(o.address) + "/"
 		for _, paper := range o.papers {
 			b.fetch(ctx, o.address, folder, paper, 0)
 		}
@@ -314,16 +314,4 @@ func (b *bundle) options(ctx context.Context, address, folder string) {
 	}
 	body, err := json.MarshalIndent(options, "", "  ")
 	b.add(folder+"options.json", body, errors.Join(failed, err))
-}
-
-// fileName converts an address to a safe file name.
-func fileName(address string) string {
-	return strings.Map(func(r rune) rune {
-		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
-		digit := r >= '0' && r <= '9'
-		if letter || digit || strings.ContainsRune(".-_", r) {
-			return r
-		}
-		return '_'
-	}, address)
 }

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"slices"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
+	"nsqraft/internal/admin/hostops"
 )
 
 // checkBroadcast checks that each nsqd's advertised TCP address is reachable.
@@ -143,16 +143,12 @@ func (dc *daemonClient) skew(ctx context.Context, address string) (skew time.Dur
 	return there.Sub(time.Now().Add(-f.took / 2)), true
 }
 
-// The number and size of the writes that measure fsync latency: a useful sample that finishes
-// quickly.
-const (
-	fsyncs     = 25
-	fsyncBytes = 4 << 10
-)
+// fsyncs is the number of writes that measure fsync latency: a useful sample that finishes quickly.
+const fsyncs = 25
 
 // checkFsync measures the fsync latency in the local directory name.
 func (d *doctor) checkFsync(name string) {
-	costs, err := measureFsync(name)
+	costs, err := hostops.TimeSyncs(name, fsyncs)
 	subject := "directory " + name
 	if err != nil {
 		d.fail("fsync", subject, "nsqd and nsqlookupd need write access to their --data-path", "%v", err)
@@ -169,25 +165,4 @@ func (d *doctor) checkFsync(name string) {
 	default:
 		d.ok("fsync", subject, "%s", text)
 	}
-}
-
-func measureFsync(folder string) (costs []time.Duration, err error) {
-	f, err := os.CreateTemp(folder, ".nsqctl-doctor-*")
-	if err != nil {
-		return nil, err
-	}
-	defer os.Remove(f.Name())
-	defer f.Close()
-	block := make([]byte, fsyncBytes)
-	for range fsyncs {
-		start := time.Now()
-		if _, err := f.Write(block); err != nil {
-			return nil, err
-		}
-		if err := f.Sync(); err != nil {
-			return nil, err
-		}
-		costs = append(costs, time.Since(start))
-	}
-	return costs, nil
 }

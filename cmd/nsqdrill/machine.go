@@ -3,11 +3,12 @@ package main
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 	"time"
+
+	"nsqraft/internal/admin/hostops"
 )
 
 // machine describes the host for the report. fsync is the result of fsyncCost, or 0 if it failed.
@@ -63,23 +64,9 @@ const fsyncs = 20
 // fsyncCost returns the median time to write and fsync 4 KiB in dir. Unlike the mean, it does not
 // make a fast disk look slow after one delay.
 func fsyncCost(dir string) (time.Duration, error) {
-	f, err := os.Create(filepath.Join(dir, "fsync.tmp"))
+	took, err := hostops.TimeSyncs(dir, fsyncs)
 	if err != nil {
 		return 0, err
-	}
-	defer os.Remove(f.Name())
-	defer f.Close()
-	block := make([]byte, 4096)
-	var took []time.Duration
-	for range fsyncs {
-		begun := time.Now()
-		if _, err := f.Write(block); err != nil {
-			return 0, err
-		}
-		if err := f.Sync(); err != nil {
-			return 0, err
-		}
-		took = append(took, time.Since(begun))
 	}
 	slices.Sort(took)
 	return took[fsyncs/2], nil

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -119,13 +118,7 @@ func (b *bench) startStock(n int, flags ...string) (cluster, error) {
 		c = append(c, s)
 	}
 	for _, s := range c {
-		err := eventually(s.id+" responds", func() error {
-			if err := s.Alive(); err != nil {
-				return err
-			}
-			return wantOK(get(s.http, "/ping"))
-		})
-		if err != nil {
+		if err := awaitPing(s.Process, s.http); err != nil {
 			return nil, err
 		}
 	}
@@ -160,11 +153,7 @@ func (c cluster) leader() (leader *node, err error) {
 				Leader           string `json:"leader"`
 				FailureTolerance int    `json:"failure_tolerance"`
 			}
-			a, err := get(n.http, "/cluster")
-			if err := wantOK(a, err); err != nil {
-				return err
-			}
-			if err := json.Unmarshal(a.body, &view); err != nil {
+			if err := getJSON(n.http, "/cluster", &view); err != nil {
 				return fmt.Errorf("/cluster of %s: %w", n.id, err)
 			}
 			named := c.node(view.Leader)

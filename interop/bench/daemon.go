@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -27,29 +28,12 @@ func (b *bench) sides() [2]side {
 
 // buildNSQDs builds both nsqds, unless flags provide them.
 func (b *bench) buildNSQDs() error {
-	if b.nsqdBinary == "" {
-		b.nsqdBinary = filepath.Join(b.temp, "nsqd")
-		if err := host.Build("..", b.nsqdBinary, "./cmd/nsqd"); err != nil {
-			return fmt.Errorf("build nsqraft's nsqd: %w", err)
-		}
-	}
-	if b.stockNSQD == "" {
-		b.stockNSQD = filepath.Join(b.temp, "stock-nsqd")
-		if err := host.Build(".", b.stockNSQD, "github.com/nsqio/nsq/apps/nsqd"); err != nil {
-			return fmt.Errorf("build upstream nsqd: %w", err)
-		}
-	}
-	return nil
+	return errors.Join(b.buildProgram(&b.nsqdBinary, "nsqd", "..", "./cmd/nsqd"),
+		b.buildProgram(&b.stockNSQD, "stock-nsqd", ".", "github.com/nsqio/nsq/apps/nsqd"))
 }
 
 // buildNSQCtl builds nsqctl, unless a flag provides it.
-func (b *bench) buildNSQCtl() error {
-	if b.nsqctl != "" {
-		return nil
-	}
-	b.nsqctl = filepath.Join(b.temp, "nsqctl")
-	return host.Build("..", b.nsqctl, "./cmd/nsqctl")
-}
+func (b *bench) buildNSQCtl() error { return b.buildProgram(&b.nsqctl, "nsqctl", "..", "./cmd/nsqctl") }
 
 // buildNSQDsAndClients is buildNSQDs, and also builds upstream's bench_writer and bench_reader.
 func (b *bench) buildNSQDsAndClients() error {
@@ -125,11 +109,16 @@ func (d *daemon) startAndWait() error {
 	if err := d.Start(); err != nil {
 		return err
 	}
-	return eventually(d.Name+" responds", func() error {
-		if err := d.Alive(); err != nil {
+	return awaitPing(d.Process, d.http)
+}
+
+// awaitPing waits until the daemon p responds at its HTTP address.
+func awaitPing(p *host.Process, http string) error {
+	return eventually(p.Name+" responds", func() error {
+		if err := p.Alive(); err != nil {
 			return err
 		}
-		return wantOK(get(d.http, "/ping"))
+		return wantOK(get(http, "/ping"))
 	})
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -9,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"nsqraft/interop/host"
+	"nsqraft/internal/admin/hostops"
 )
 
 // measureHangs freezes the leader's file system. Each member gets its own file system, which
@@ -35,7 +34,7 @@ func measureHangs(b *bench) error {
 	start := func(s side) (cluster, error) { return b.startClusterIn(s, volumes[s], idle) }
 	o, ok := b.failovers(about, b.stops, start, func(c cluster, leader *node, p *prober, o *outages) error {
 		begun := time.Now()
-		thaw, err := host.Freeze(leader.data)
+		thaw, err := hostops.Freeze(leader.data)
 		if err != nil {
 			return err
 		}
@@ -69,8 +68,8 @@ func (b *bench) mountVolume() (dir string, err error) {
 		return "", err
 	}
 	for _, args := range [][]string{{"mkfs.ext4", "-q", "-F", image}, {"mount", "-t", "ext4", "-o", "loop", image, dir}} {
-		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			return "", fmt.Errorf("needs root, mkfs.ext4 and mount: %s: %w: %s", args[0], err, bytes.TrimSpace(out))
+		if err := hostops.Run(args[0], args[1:]...); err != nil {
+			return "", fmt.Errorf("needs root, mkfs.ext4 and mount: %w", err)
 		}
 	}
 	return dir, nil

@@ -368,17 +368,16 @@ func (o *options) chosenGroups() ([]group, error) {
 
 // build builds both nsqlookupds, statically linked as in a release, unless flags provide them.
 func (b *bench) build() error {
-	if b.binary == "" {
-		b.binary = filepath.Join(b.temp, "nsqlookupd")
-		if err := host.Build("..", b.binary, "./cmd/nsqlookupd"); err != nil {
-			return fmt.Errorf("build nsqraft's nsqlookupd: %w", err)
-		}
+	return errors.Join(b.buildProgram(&b.binary, "nsqlookupd", "..", "./cmd/nsqlookupd"),
+		b.buildProgram(&b.stock, "stock-nsqlookupd", ".", "github.com/nsqio/nsq/apps/nsqlookupd"))
+}
+
+// buildProgram builds a package of the module in dir as the file name, and sets path to that file. It does
+// nothing if path is already set.
+func (b *bench) buildProgram(path *string, name, dir, pkg string) error {
+	if *path != "" {
+		return nil
 	}
-	if b.stock == "" {
-		b.stock = filepath.Join(b.temp, "stock-nsqlookupd")
-		if err := host.Build(".", b.stock, "github.com/nsqio/nsq/apps/nsqlookupd"); err != nil {
-			return fmt.Errorf("build upstream nsqlookupd: %w", err)
-		}
-	}
-	return nil
+	*path = filepath.Join(b.temp, name)
+	return host.Build(dir, *path, pkg)
 }

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"nsqraft/internal/admin/hostops"
 )
 
 // A row is one line of the table. Empty fields do not apply.
@@ -141,26 +143,7 @@ func (r *report) describe(daemon, dir string) error {
 }
 
 // timeSyncs returns the durations of n synced 4 KiB writes in dir.
-func timeSyncs(dir string, n int) (samples, error) {
-	f, err := os.CreateTemp(dir, "sync")
-	if err != nil {
-		return nil, err
-	}
-	defer os.Remove(f.Name())
-	defer f.Close()
-	var took samples
-	for i := range n {
-		begun := time.Now()
-		if _, err := f.WriteAt(make([]byte, 4096), int64(i)*4096); err != nil {
-			return nil, err
-		}
-		if err := f.Sync(); err != nil {
-			return nil, err
-		}
-		took = append(took, time.Since(begun))
-	}
-	return took, nil
-}
+func timeSyncs(dir string, n int) (samples, error) { return hostops.TimeSyncs(dir, n) }
 
 // add appends rows to the report and prints them to stderr.
 func (r *report) add(rows ...row) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"nsqraft/internal/admin/hostops"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -249,7 +250,7 @@ const slowFsync = 200 * time.Millisecond
 func newSlowDisk(t *testing.T) *harness.Volume {
 	t.Helper()
 	image := filepath.Join(harness.MemoryDir(t), "disk")
-	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 2<<30), harness.Command("mkfs.ext4", "-q", "-F", image)); err != nil {
+	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 2<<30), hostops.Run("mkfs.ext4", "-q", "-F", image)); err != nil {
 		t.Skipf("needs mkfs.ext4: %v", err)
 	}
 	return harness.NewVolume(t, "-t", "ext4", "-o", "loop", image)

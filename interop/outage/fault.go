@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"nsqraft/interop/host"
+	"nsqraft/internal/admin/hostops"
 )
 
 // A Fault affects both daemons of a host.
@@ -52,7 +52,7 @@ func (f Fault) inject(m *machine) (repair func() error, err error) {
 	case Reboot:
 		return func() error { return errors.Join(m.reconnect(), m.start()) }, errors.Join(m.stop(), m.drop(siteNetwork))
 	case HangDisk:
-		return host.Freeze(m.disk)
+		return hostops.Freeze(m.disk)
 	case Restart, RollingRestart:
 		return func() error { return nil }, errors.Join(m.stop(), m.start())
 	}

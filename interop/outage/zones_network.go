@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"nsqraft/internal/admin/hostops"
 )
 
 const (
@@ -64,7 +66,7 @@ func linkZones(a, b string, roundTrip time.Duration) error {
 // openPort adds the port to a zone's bridge that leads to another zone.
 func openPort(zone, other string) (*os.File, error) {
 	name := zone + "-" + other
-	tap, err := openTap(name)
+	tap, err := hostops.OpenTap(name)
 	if err != nil {
 		return nil, err
 	}

@@ -232,7 +232,6 @@ type Channel struct {
 	Name, Topic                                          string
 	Depth, MemoryDepth, BackendDepth, InFlight, Deferred int64
 	MessageCount, Requeued, TimedOut, Clients            int64
-	Unready                                              int64 // number of Clients at RDY 0; upstream nsqd does not report it
 	Finished                                             int64 // see ChannelStats.Finished; clamped at 0 for each nsqd
 	ZoneLocal, RegionLocal, Global                       int64
 	Paused                                               bool

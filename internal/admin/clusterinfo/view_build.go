@@ -425,7 +425,6 @@ func (c *Channel) add(n *Node, s *ChannelStats) {
 	c.Requeued += s.RequeueCount
 	c.TimedOut += s.TimeoutCount
 	c.Clients += n.consumers(s)
-	c.Unready += s.UnreadyCount
 	c.Finished += max(0, s.Finished())
 	c.ZoneLocal += s.ZoneLocalCount
 	c.RegionLocal += s.RegionLocalCount

@@ -77,3 +77,18 @@ func SignedRate(v float64) string {
 func Quantile(q float64) string {
 	return "p" + strconv.FormatFloat(math.Round(q*1e6)/1e4, 'f', -1, 64)
 }
+
+// AxisTop rounds v up to 1, 2 or 5 times a power of ten, for the axis of a chart. It returns 1 unless v is
+// positive and finite.
+func AxisTop(v float64) float64 {
+	if v <= 0 || math.IsInf(v, 0) || math.IsNaN(v) {
+		return 1
+	}
+	power := math.Pow(10, math.Floor(math.Log10(v)))
+	for _, m := range []float64{1, 2, 5} {
+		if v <= m*power*(1+1e-9) {
+			return m * power
+		}
+	}
+	return 10 * power
+}

@@ -37,3 +37,15 @@ func OrDash(s string) string {
 	}
 	return s
 }
+
+// FileName replaces the characters of name that are unsafe in a file name with '_'.
+func FileName(name string) string {
+	return strings.Map(func(r rune) rune {
+		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
+		digit := r >= '0' && r <= '9'
+		if letter || digit || strings.ContainsRune(".-_", r) {
+			return r
+		}
+		return '_'
+	}, name)
+}

@@ -1,18 +1,17 @@
 package env
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"nsqraft/internal/admin/hostops"
 	"nsqraft/internal/escape"
 )
 
@@ -30,9 +29,8 @@ type volume struct {
 	dir, image string
 	attached   bool
 	guard      *guardian
-	undo       string    // guardian command that removes the volume
-	freezer    *exec.Cmd // nil unless frozen
-	thawing    func() error
+	undo       string       // guardian command that removes the volume
+	thawing    func() error // nil unless frozen
 }
 
 // newVolume creates and mounts the file system of the named process. The guardian removes it
@@ -57,7 +55,7 @@ func newVolume(dir, name string, guard *guardian) (*volume, error) {
 		err = os.Truncate(v.image, volumeSize)
 	}
 	if err == nil {
-		err = run("mkfs.ext4", "-q", "-F", "-m", "0", v.image)
+		err = hostops.Run("mkfs.ext4", "-q", "-F", "-m", "0", v.image)
 	}
 	if err == nil {
 		err = guard.expect(v.undo)
@@ -80,7 +78,7 @@ func (v *volume) attach() error {
 	if v.attached {
 		return nil
 	}
-	if err := run("mount", "-t", "ext4", "-o", "loop,commit=600", v.image, v.dir); err != nil {
+	if err := hostops.Run("mount", "-t", "ext4", "-o", "loop,commit=600", v.image, v.dir); err != nil {
 		return err
 	}
 	v.attached = true
@@ -177,52 +175,22 @@ func (v *volume) proof() error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// freeze blocks all writes until thaw is called. A helper shell holds the freeze and also
-// releases it if this process exits for any reason.
-func (v *volume) freeze() error {
-	if v.freezer != nil {
+// freeze blocks all writes until thaw is called, or this process exits for any reason.
+func (v *volume) freeze() (err error) {
+	if v.thawing != nil {
 		return fmt.Errorf("%s is already frozen", v.dir)
 	}
-
-	cmd := exec.Command("sh", "-c", "trap '' INT TERM; fsfreeze -f . && echo frozen && cat >/dev/null; fsfreeze -u .")
-	cmd.Dir = v.dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		return err
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	v.freezer = cmd
-	v.thawing = func() error {
-		in.Close()
-		if err := cmd.Wait(); err != nil {
-			return fmt.Errorf("freeze and thaw %s: %w: %s", v.dir, err, bytes.TrimSpace(stderr.Bytes()))
-		}
-		return nil
-	}
-
-	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		return errors.Join(err, v.thaw())
-	}
-	return nil
+	v.thawing, err = hostops.Freeze(v.dir)
+	return err
 }
 
 // thaw unblocks writes. It does nothing if the volume is not frozen.
 func (v *volume) thaw() error {
-	if v.freezer == nil {
+	if v.thawing == nil {
 		return nil
 	}
 	err := v.thawing()
-	v.freezer, v.thawing = nil, nil
+	v.thawing = nil
 	return err
 }
 
@@ -263,18 +231,11 @@ func (v *volume) restorePower() error {
 	if v.attached {
 		return nil
 	}
-	if err := run("cp", "--sparse=always", v.image, v.image+copySuffix); err != nil {
+	if err := hostops.Run("cp", "--sparse=always", v.image, v.image+copySuffix); err != nil {
 		return err
 	}
 	if err := os.Rename(v.image+copySuffix, v.image); err != nil {
 		return err
 	}
 	return v.attach()
-}
-
-func run(name string, args ...string) error {
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", name, err, bytes.TrimSpace(out))
-	}
-	return nil
 }

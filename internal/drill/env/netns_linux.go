@@ -12,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 
+	"nsqraft/internal/admin/hostops"
 	"nsqraft/internal/admin/localcluster"
 )
 
@@ -218,7 +219,7 @@ func (n *namespaces) link(name string) error {
 	h := n.hosts[name]
 	var tap *os.File
 	err := in(h.ns, func() (err error) {
-		tap, err = openTap(internalLink)
+		tap, err = hostops.OpenTap(internalLink)
 		return err
 	})
 	if err != nil {

@@ -3,7 +3,6 @@ package env
 import (
 	"container/heap"
 	"encoding/binary"
-	"fmt"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -274,23 +273,4 @@ func (s *packetSwitch) arrive(f frame, b []byte) {
 		r.Overtaken++
 	}
 	r.delivered = max(r.delivered, f.number)
-}
-
-// openTap creates a TAP interface in the calling thread's namespace and returns its file.
-func openTap(name string) (*os.File, error) {
-	const device = "/dev/net/tun"
-	fd, err := unix.Open(device, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", device, err)
-	}
-	req, err := unix.NewIfreq(name)
-	if err == nil {
-		req.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
-		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, req)
-	}
-	if err != nil {
-		unix.Close(fd)
-		return nil, fmt.Errorf("create interface %s: %w", name, err)
-	}
-	return os.NewFile(uintptr(fd), device), nil
 }

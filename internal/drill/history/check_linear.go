@@ -8,11 +8,12 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"nsqraft/internal/admin/format"
 )
 
 const (
@@ -376,7 +377,7 @@ func (e *evidence) draw(t *task, f *finding) {
 	if e.limits.Dir == "" || len(t.calls) > maxPictureCalls {
 		return
 	}
-	name := "porcupine-" + fileSafe(t.file) + ".html"
+	name := "porcupine-" + format.FileName(t.file) + ".html"
 	page, err := os.Create(filepath.Join(e.limits.Dir, name))
 	if err == nil {
 		err = porcupine.Visualize(t.model, t.info, page)
@@ -391,16 +392,4 @@ func (e *evidence) draw(t *task, f *finding) {
 	if f.Picture == "" {
 		f.Picture = name
 	}
-}
-
-// fileSafe replaces the characters of name that are unsafe in a file name with '_'.
-func fileSafe(name string) string {
-	return strings.Map(func(r rune) rune {
-		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
-		digit := r >= '0' && r <= '9'
-		if letter || digit || strings.ContainsRune(".-_", r) {
-			return r
-		}
-		return '_'
-	}, name)
 }

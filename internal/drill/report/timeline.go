@@ -320,7 +320,7 @@ func (t *timeline) messages() {
 	if !t.messaging() {
 		return
 	}
-	top := roundUp(max(slices.Max(t.columns.published), slices.Max(t.columns.received)))
+	top := format.AxisTop(max(slices.Max(t.columns.published), slices.Max(t.columns.received)))
 	t.text("node", "start", 0, t.y+curveHeight/2+3, "messages")
 	t.text("tick", "end", plotLeft-8, t.y+8, format.Integer(int(top))+" /s")
 	t.text("tick", "end", plotLeft-8, t.y+curveHeight, "0")

@@ -146,18 +146,3 @@ func logarithmic(seconds float64) float64 {
 func linear(top float64) func(float64) float64 {
 	return func(v float64) float64 { return min(max(v/top, 0), 1) }
 }
-
-// roundUp rounds v up to 1, 2 or 5 times a power of ten. It returns 1 unless v is positive and
-// finite.
-func roundUp(v float64) float64 {
-	if v <= 0 || math.IsInf(v, 0) || math.IsNaN(v) {
-		return 1
-	}
-	power := math.Pow(10, math.Floor(math.Log10(v)))
-	for _, m := range []float64{1, 2, 5} {
-		if v <= m*power*(1+1e-9) {
-			return m * power
-		}
-	}
-	return 10 * power
-}

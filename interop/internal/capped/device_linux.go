@@ -7,6 +7,8 @@ import (
 	"os/exec"
 
 	"golang.org/x/sys/unix"
+
+	"nsqraft/internal/admin/hostops"
 )
 
 const (
@@ -89,7 +91,7 @@ func (d *device) createFiles(dir string) (err error) {
 		return err
 	}
 	// A lazy initialization would use the volume's capacity during the test.
-	return run("mkfs.ext4", "-q", "-Elazy_itable_init=0,lazy_journal_init=0", d.image.Name())
+	return hostops.Run("mkfs.ext4", "-q", "-Elazy_itable_init=0,lazy_journal_init=0", d.image.Name())
 }
 
 func (d *device) close() error {

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"nsqraft/internal/admin/hostops"
 )
 
 // A busy machine can only lengthen a transfer, so the test checks the shortest duration that the limits permit.
@@ -36,7 +38,7 @@ func TestDeviceStoresCountsAndLimitsTransfers(t *testing.T) {
 				before, beforeErr := v.Usage()
 				begun := time.Now()
 				err := v.Enforce(func() error {
-					return run("dd", append(args, fmt.Sprint("bs=", tt.block), fmt.Sprint("count=", tt.count))...)
+					return hostops.Run("dd", append(args, fmt.Sprint("bs=", tt.block), fmt.Sprint("count=", tt.count))...)
 				})
 				took := time.Since(begun)
 				after, afterErr := v.Usage()

@@ -6,14 +6,14 @@
 package capped
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"sync/atomic"
 	"syscall"
 	"unsafe"
+
+	"nsqraft/internal/admin/hostops"
 )
 
 // A Volume is a block device with an ext4 file system. It can be passed to another process as JSON.
@@ -28,7 +28,7 @@ func (v Volume) Mount(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	return run("mount", "-t", "ext4", v.Path, dir)
+	return hostops.Run("mount", "-t", "ext4", v.Path, dir)
 }
 
 // Volumes are the volumes of one call of With.
@@ -92,11 +92,4 @@ func (v Volume) withControl(use func(*control)) error {
 	}
 	use((*control)(unsafe.Pointer(&memory[0])))
 	return syscall.Munmap(memory)
-}
-
-func run(program string, args ...string) error {
-	if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s %q: %w: %s", program, args, err, bytes.TrimSpace(out))
-	}
-	return nil
 }

@@ -69,16 +69,8 @@ func DialV2(addr string) (*V2Client, error) {
 func (c *V2Client) Next(within time.Duration) (Frame, error) {
 	c.SetReadDeadline(time.Now().Add(within))
 	for {
-		var head [8]byte
-		if _, err := io.ReadFull(c.R, head[:]); err != nil {
-			return Frame{}, err
-		}
-		size := binary.BigEndian.Uint32(head[:4])
-		if size < 4 || size > 8<<20 {
-			return Frame{}, fmt.Errorf("a frame of %d bytes", size)
-		}
-		f := Frame{Kind: binary.BigEndian.Uint32(head[4:]), Data: make([]byte, size-4)}
-		if _, err := io.ReadFull(c.R, f.Data); err != nil {
+		f, err := readV2Frame(c.R, 8<<20)
+		if err != nil {
 			return Frame{}, err
 		}
 		if f.Kind == frameResponse && string(f.Data) == "_heartbeat_" {
@@ -261,15 +253,20 @@ func Hello(body string) string { return MagicV2 + WithBody("IDENTIFY", body) }
 // returns heartbeats.
 func NextFrame(conn net.Conn, within time.Duration) (Frame, error) {
 	conn.SetReadDeadline(time.Now().Add(within))
+	return readV2Frame(conn, MaxReply)
+}
+
+// readV2Frame reads one frame of at most limit bytes.
+func readV2Frame(r io.Reader, limit uint32) (Frame, error) {
 	var head [8]byte
-	if _, err := io.ReadFull(conn, head[:]); err != nil {
+	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return Frame{}, err
 	}
 	size := binary.BigEndian.Uint32(head[:4])
-	if size < 4 || size > MaxReply {
+	if size < 4 || size > limit {
 		return Frame{}, fmt.Errorf("a frame of %d bytes", size)
 	}
 	f := Frame{Kind: binary.BigEndian.Uint32(head[4:]), Data: make([]byte, size-4)}
-	_, err := io.ReadFull(conn, f.Data)
+	_, err := io.ReadFull(r, f.Data)
 	return f, err
 }

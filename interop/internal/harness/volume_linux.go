@@ -1,17 +1,15 @@
 package harness
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
 	"unsafe"
 
-	"nsqraft/interop/host"
+	"nsqraft/internal/admin/hostops"
 )
 
 // StartMemoryCluster is StartCluster with the data paths in memory, where writes are never slow.
@@ -29,7 +27,7 @@ func StartMemoryCluster(t *testing.T, flags ...string) *Cluster {
 // as "64m".
 func (v *Volume) Resize(size string) {
 	v.t.Helper()
-	if err := Command("mount", "-o", "remount,size="+size, v.Dir); err != nil {
+	if err := hostops.Run("mount", "-o", "remount,size="+size, v.Dir); err != nil {
 		v.t.Fatal(err)
 	}
 }
@@ -57,9 +55,9 @@ func NewVolume(t testing.TB, mount ...string) *Volume {
 	return v
 }
 
-func (v *Volume) attach() error { return Command("mount", append(v.mount, v.Dir)...) }
+func (v *Volume) attach() error { return hostops.Run("mount", append(v.mount, v.Dir)...) }
 
-func (v *Volume) detach() error { return Command("umount", v.Dir) }
+func (v *Volume) detach() error { return hostops.Run("umount", v.Dir) }
 
 // NewTmpfs mounts a tmpfs volume. size is a value of the tmpfs size option, such as "64m".
 func NewTmpfs(t testing.TB, size string) *Volume {
@@ -92,7 +90,7 @@ func newImage(t testing.TB, size int64, mkfs, force string) string {
 	if err := os.Truncate(image, size); err != nil {
 		t.Fatal(err)
 	}
-	if err := Command(mkfs, "-q", force, image); err != nil {
+	if err := hostops.Run(mkfs, "-q", force, image); err != nil {
 		t.Skipf("needs %s: %v", mkfs, err)
 	}
 	return image
@@ -140,7 +138,7 @@ func CutPower(mountPoint string) error {
 // shut-down file system. Mounting the original image would then reuse that file system.
 func (v *Volume) RestorePower() error {
 	disk := v.mount[len(v.mount)-1]
-	return errors.Join(v.detach(), Command("cp", "--sparse=always", disk, disk+".copy"), os.Rename(disk+".copy", disk), v.attach())
+	return errors.Join(v.detach(), hostops.Run("cp", "--sparse=always", disk, disk+".copy"), os.Rename(disk+".copy", disk), v.attach())
 }
 
 // Fill uses up all free space on the volume with one file. The returned function removes the file.
@@ -168,14 +166,6 @@ func (v *Volume) Fill() (free func()) {
 	}
 }
 
-// Command runs a program to completion. An error includes its output.
-func Command(name string, args ...string) error {
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", name, err, bytes.TrimSpace(out))
-	}
-	return nil
-}
-
 // ControlTries is the maximum number of power cuts in a control run, which disables fsync and must
 // lose acknowledged data. One cut may lose nothing, because the kernel may have just written all
 // data back.
@@ -185,7 +175,7 @@ const ControlTries = 5
 // if the volume cannot be frozen.
 func (v *Volume) Freeze() (thaw func()) {
 	v.t.Helper()
-	unfreeze, err := host.Freeze(v.Dir)
+	unfreeze, err := hostops.Freeze(v.Dir)
 	if err != nil {
 		v.t.Skipf("needs fsfreeze: %v", err)
 	}

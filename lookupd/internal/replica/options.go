@@ -3,7 +3,8 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"sort"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -212,11 +213,4 @@ func parseMembers(entries []string) (map[string]string, error) {
 }
 
 // sortedIDs returns the ids of members in order.
-func sortedIDs(members map[string]string) []string {
-	ids := make([]string, 0, len(members))
-	for id := range members {
-		ids = append(ids, id)
-	}
-	sort.Strings(ids)
-	return ids
-}
+func sortedIDs(members map[string]string) []string { return slices.Sorted(maps.Keys(members)) }

@@ -58,7 +58,7 @@ func NewPlot(title, unit, class string, points []series.Point, from, to time.Tim
 		p.Now = format.Rate(points[n-1].Value)
 	}
 
-	top = roundUp(top)
+	top = format.AxisTop(top)
 	p.Top = format.Short(top)
 	if top < 10 {
 		p.Top = format.Rate(top)
@@ -196,20 +196,6 @@ func maxValue(points []series.Point) (top float64, known bool) {
 		}
 	}
 	return top, known
-}
-
-// roundUp rounds v up to 1, 2 or 5 times a power of ten. It returns 1 for 0.
-func roundUp(v float64) float64 {
-	if v <= 0 || math.IsInf(v, 0) {
-		return 1
-	}
-	power := math.Pow(10, math.Floor(math.Log10(v)))
-	for _, m := range []float64{1, 2, 5} {
-		if v <= m*power*(1+1e-9) {
-			return m * power
-		}
-	}
-	return 10 * power
 }
 
 // A Lane shows when one member was the leader.

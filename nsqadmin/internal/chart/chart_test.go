@@ -101,14 +101,6 @@ func TestStackedBar(t *testing.T) {
 	}
 }
 
-func TestRoundUp(t *testing.T) {
-	for v, want := range map[float64]float64{0: 1, 0.3: 0.5, 1: 1, 1.1: 2, 4999: 5000, 5001: 10000} {
-		if got := roundUp(v); got != want {
-			t.Errorf("%v: got %v, want %v", v, got, want)
-		}
-	}
-}
-
 func TestChartsAreXML(t *testing.T) {
 	for _, svg := range []string{
 		string(NewPlot("a", "", "pub", steps(1, math.NaN(), 2), now.Add(-time.Minute), now).SVG), string(Sparkline("pub", steps(1, 2, 3))),

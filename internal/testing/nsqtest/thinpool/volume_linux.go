@@ -1,17 +1,16 @@
 package thinpool
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"nsqraft/internal/admin/hostops"
 	"nsqraft/internal/fsutil"
 )
 
@@ -52,7 +51,7 @@ func newVolume(t testing.TB, size int64, options string, mkfs ...string) *Volume
 	})
 
 	v.must(errors.Join(os.WriteFile(v.image(), nil, 0o600), os.Truncate(v.image(), size)))
-	err := run(append(mkfs, v.image())...)
+	err := hostops.Run(mkfs[0], append(mkfs[1:], v.image())...)
 	if err == nil {
 		err = v.mount()
 	}
@@ -60,13 +59,6 @@ func newVolume(t testing.TB, size int64, options string, mkfs ...string) *Volume
 		t.Skipf("needs %s and a loop device: %v", mkfs[0], err)
 	}
 	return v
-}
-
-func run(command ...string) error {
-	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", command[0], err, bytes.TrimSpace(out))
-	}
-	return nil
 }
 
 func (v *Volume) must(err error) {
@@ -80,10 +72,10 @@ func (v *Volume) image() string { return filepath.Join(v.pool, "disk") }
 
 // mount trims the volume before ext4 sets blocks aside for small files, which a later trim would skip.
 func (v *Volume) mount() error {
-	if err := errors.Join(run("fallocate", "-l", fmt.Sprint(v.size), v.image()), run("mount", "-o", v.options, v.image(), v.Dir)); err != nil {
+	if err := errors.Join(hostops.Run("fallocate", "-l", fmt.Sprint(v.size), v.image()), hostops.Run("mount", "-o", v.options, v.image(), v.Dir)); err != nil {
 		return err
 	}
-	return run("fstrim", v.Dir)
+	return hostops.Run("fstrim", v.Dir)
 }
 
 func (v *Volume) resizePool(bytes int64) error {
@@ -102,7 +94,7 @@ func (v *Volume) Exhaust() {
 	v.must(os.WriteFile(limit, fmt.Append(nil, os.Getpagesize()>>10), 0))
 	v.limit, v.before = limit, before
 
-	v.must(run("fstrim", v.Dir))
+	v.must(hostops.Run("fstrim", v.Dir))
 	for { // a tmpfs cannot shrink below its content, which a concurrent write enlarges
 		var pool unix.Statfs_t
 		v.must(unix.Statfs(v.pool, &pool))
@@ -144,9 +136,9 @@ func (v *Volume) Remount() {
 	v.t.Helper()
 	// Another mount namespace, or a child process between fork and exec, may still hold the file system. An
 	// unmount then neither syncs nor ends it, so this syncs it and mounts a copy.
-	run("sync", "-f", v.Dir) // reports the earlier write errors, or the shutdown
+	hostops.Run("sync", "-f", v.Dir) // reports the earlier write errors, or the shutdown
 	v.must(unix.Unmount(v.Dir, unix.MNT_DETACH))
-	v.must(run("cp", "--sparse=always", v.image(), v.image()+".copy"))
+	v.must(hostops.Run("cp", "--sparse=always", v.image(), v.image()+".copy"))
 	v.must(os.Rename(v.image()+".copy", v.image()))
 	v.must(v.mount())
 }

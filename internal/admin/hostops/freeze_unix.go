@@ -1,4 +1,6 @@
-package host
+//go:build unix
+
+package hostops
 
 import (
 	"bufio"
@@ -7,6 +9,7 @@ import (
 	"fmt"
 	"os/exec"
 	"sync"
+	"syscall"
 )
 
 // Freeze blocks every write to the file system of dir until thaw is called or this process exits,
@@ -17,6 +20,7 @@ func Freeze(dir string) (thaw func() error, err error) {
 	// so that it can thaw the file system even after an unmount.
 	cmd := exec.Command("sh", "-c", "trap '' INT TERM; fsfreeze -f . && echo frozen && cat >/dev/null; fsfreeze -u .")
 	cmd.Dir = dir
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a signal to this process's group must not prevent the thaw
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	in, err := cmd.StdinPipe()

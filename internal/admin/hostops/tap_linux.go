@@ -1,4 +1,4 @@
-package outage
+package hostops
 
 import (
 	"fmt"
@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openTap creates a TAP interface. Each read or write of the result transfers one Ethernet frame.
-func openTap(name string) (*os.File, error) {
+// OpenTap creates a TAP interface in the calling thread's network namespace.
+// Each read or write of the result transfers one Ethernet frame.
+func OpenTap(name string) (*os.File, error) {
 	const device = "/dev/net/tun"
 	request, err := unix.NewIfreq(name)
 	if err != nil {

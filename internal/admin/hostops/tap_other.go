@@ -1,6 +1,6 @@
 //go:build !linux
 
-package outage
+package hostops
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"os"
 )
 
-func openTap(name string) (*os.File, error) {
+// OpenTap returns errors.ErrUnsupported.
+func OpenTap(name string) (*os.File, error) {
 	return nil, fmt.Errorf("create interface %s: %w", name, errors.ErrUnsupported)
 }
