@@ -74,6 +74,7 @@ func (l *ledger) exemptFromOrder(why limit, selected func(*message, channel) boo
 // observeTopicBacklog exempts the messages that may wait in a topic while new publishes go straight to its channels.
 // A backlog can be shorter than observeInterval, so publishers call it too.
 func (w *world) observeTopicBacklog(h *host) {
+	h.observeSpace()
 	p := h.serving()
 	if p == nil {
 		return
@@ -82,6 +83,13 @@ func (w *world) observeTopicBacklog(h *host) {
 	rejects := w.production() // its size limit applies to all channels
 	if w.ledger.hasNewMessages(h) && (rejects || h.mayHoldDelivery()) && p.topicBacklog() > 0 {
 		w.ledger.noteBypass(h)
+	}
+}
+
+// observeSpace exempts the host's messages if its disk is nearly full.
+func (h *host) observeSpace() {
+	if _, free := h.currentDisk().State(); free < lowSpace {
+		h.w.ledger.noteBypass(h)
 	}
 }
 

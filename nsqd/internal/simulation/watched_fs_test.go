@@ -61,6 +61,7 @@ func (f *watchedFile) Allocate(offset, n int64) error {
 }
 
 func (f *watchedFile) watchSpace(err error) error {
+	f.p.host.observeSpace()
 	if errors.Is(err, syscall.ENOSPC) {
 		f.p.host.noteFull()
 	}
