@@ -48,13 +48,16 @@ type NodeStats struct {
 }
 
 // Left returns the number of messages that become unavailable without this nsqd. A message counts once
-// for each channel that has not finished it. Ephemeral topics and channels are excluded.
+// for each channel that has not finished it, and once if it is retained. Ephemeral topics and channels are excluded.
 func (s *NodeStats) Left() (messages int64) {
 	for _, t := range s.Topics {
 		if wire.Ephemeral(t.Name) {
 			continue
 		}
 		messages += t.Depth
+		if t.Retention != nil {
+			messages += t.Retention.Messages
+		}
 		for _, c := range t.Channels {
 			if !wire.Ephemeral(c.Name) {
 				messages += c.Unfinished()

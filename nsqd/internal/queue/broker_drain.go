@@ -67,6 +67,9 @@ func (d *drainer) idle() bool {
 	for _, t := range d.topics.sorted() {
 		t.mu.Lock()
 		feeding := t.pumping && t.mayLendLocked()
+		for _, c := range t.channels {
+			feeding = feeding || c.backfilling
+		}
 		t.mu.Unlock()
 		for _, c := range t.sorted() {
 			if c.active(feeding) {
@@ -78,7 +81,7 @@ func (d *drainer) idle() bool {
 }
 
 // active reports whether a message is in flight, or is queued and can be delivered to a connected
-// consumer. feeding means that the topic is passing its backlog to the channel.
+// consumer. feeding means that the topic is passing its backlog or its retained messages to the channel.
 func (c *Channel) active(feeding bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -36,8 +36,9 @@ type Channel struct {
 	// topic_subscription.go. It is guarded by the topic's mutex.
 	copied bool
 
-	// backfilling is set while the channel may lack retained messages. It is guarded by the topic's mutex.
-	backfilling bool
+	// These are guarded by the topic's mutex; see topic_backfill.go.
+	backfilling bool // the channel may lack retained messages
+	isLate      bool // it was owed the retained messages when this process opened it
 
 	// viewer is set once the channel has been a viewer of its topic. It is guarded by the topic's mutex.
 	viewer *viewer
@@ -414,7 +415,7 @@ func (c *Channel) SetPaused(paused bool) error {
 
 // Empty drops all queued, deferred and in-flight messages.
 func (c *Channel) Empty() error {
-	c.endBackfill()
+	c.cancelBackfill()
 	defer c.backlog.replication.save()
 	return c.empty()
 }

@@ -148,6 +148,25 @@ func (b *backlog) recallPendingLocked() {
 // receive queues the first n bodies as new messages and syncs them to disk. n is 0 after an error, and
 // otherwise as many as the size limits and the disk allow, or at least half of that.
 func (d destination) receive(bodies [][]byte) (n int, err error) {
+	for {
+		if n, err = d.receiveOnce(bodies); !errors.Is(err, errOutdatedDestinations) {
+			return n, err
+		}
+	}
+}
+
+// errOutdatedDestinations means that a move has written nothing, because the channels of a retaining topic have
+// changed. The backfill of a new channel would miss the messages.
+var errOutdatedDestinations = errors.New("the channels of the topic have changed")
+
+// isOutdated reports whether channels were the destinations of a retaining topic, and no longer are.
+func (t *Topic) isOutdated(channels []*Channel) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(channels) > 1 && channels[len(channels)-1].retention != nil && !slices.Equal(channels, t.destinations)
+}
+
+func (d destination) receiveOnce(bodies [][]byte) (n int, err error) {
 	t := d.topic
 	if err := t.env.health.DataPathError(); err != nil {
 		return 0, err
@@ -271,6 +290,9 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 	t := d.topic
 	t.putting.RLock() // before the admission, as in a publish, which may wait for that
 	defer t.putting.RUnlock()
+	if t.isOutdated(channels) {
+		return s, receipt, errOutdatedDestinations
+	}
 	if slices.ContainsFunc(channels, (*Channel).isDeleted) {
 		return s, receipt, ErrClosing
 	}

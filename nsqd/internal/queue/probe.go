@@ -31,6 +31,7 @@ const (
 	Eviction     Mechanism = "eviction of parked messages"
 	Unloading    Mechanism = "unloading of in-flight messages"
 	StateRestore Mechanism = "restore of a channel's state"
+	Backfill     Mechanism = "backfill of retained messages"
 	Repair       Mechanism = "repair from a replica" // reached after the messages were written
 )
 

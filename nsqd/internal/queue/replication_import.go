@@ -141,24 +141,28 @@ func (p *importPart) write() error {
 	if p.foreign { // a restore is paced by its own link
 		receipt.Wait()
 	}
-	if err == nil && p.foreign && p.to.isRetained() {
+	if err == nil && p.to.isRetained() {
 		err = p.passRetained()
 	}
 	return err
 }
 
-// passRetained durably copies another nsqd's retained messages to the channels that have not received them there. It
-// follows put, so that a channel that is created meanwhile gets the messages from its backfill.
+// passRetained durably copies retained messages to the channels that may lack them: those that have not received them
+// on the other nsqd, or whose backfill may have preceded the restore. It follows put, so that a channel that is
+// created meanwhile gets the messages from its backfill.
 func (p *importPart) passRetained() error {
 	t, r := p.to.topic, p.to.channel.retention
 	t.mu.Lock()
 	lacking := slices.DeleteFunc(byName(t.channels), func(c *Channel) bool {
+		if !p.foreign {
+			return !c.isLate
+		}
 		return !r.owesLocked(c) || slices.Contains(p.batches[0].Served, c.name)
 	})
 	t.mu.Unlock()
 
 	for _, c := range lacking {
-		part := importPart{to: c.Ref(), batches: p.batches, foreign: true, backfills: true}
+		part := importPart{to: c.Ref(), batches: p.batches, foreign: p.foreign, backfills: true}
 		err := part.write()
 		if err == nil {
 			err = cmp.Or(t.env.metadata.Persist(), part.sync())

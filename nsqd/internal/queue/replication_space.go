@@ -44,7 +44,7 @@ func (q *replicationQueues) Awaited(queue string) bool {
 	if !found || q.env.gate.closed() {
 		return false
 	} else if b.channel != nil {
-		return b.channel.awaitsMessages()
+		return b.isRetained() || b.channel.awaitsMessages() // a retention ends instead of filling the disk
 	}
 	t := b.topic
 	t.mu.Lock()
@@ -71,4 +71,6 @@ func (q *replicationQueues) Reclaim(queue string) {
 }
 
 // EndRetentions implements replication.Queues.
-func (q *replicationQueues) EndRetentions() { q.env.retentions.abortAll(errReplicaFull) }
+func (q *replicationQueues) EndRetentions(reason error) {
+	q.env.background.Go(func() { q.env.retentions.abortAll(reason) }) // the caller may hold the mutex of a queue
+}

@@ -30,14 +30,21 @@ func (r *retention) owesLocked(c *Channel) bool { return !c.ephemeral && !r.dele
 // beginBackfillLocked starts a backfill of c, which has not received the retained messages, if it needs one.
 func (t *Topic) beginBackfillLocked(c *Channel) {
 	r := t.retention
-	if r == nil || !r.used || r.expired || !r.owesLocked(c) {
+	if r == nil || !r.owesLocked(c) {
 		return
 	}
+	c.isLate = true
+	if over := r.expired && !t.isEndingLocked(); over || !r.used {
+		return
+	}
+
 	c.backfilling = true
 	t.starting++
 	t.updateDestinationsLocked()
-	b := &backfill{retention: r, from: r.channel.Ref(), to: c, held: true}
-	r.backfills.Go(b.run)
+	if !r.expired { // otherwise the server is stopping, and the next start runs the backfill
+		b := &backfill{retention: r, from: r.channel.Ref(), to: c, held: true}
+		r.backfills.Go(b.run)
+	}
 }
 
 // endBackfill removes the channel's mark, which also stops a running backfill.
@@ -50,6 +57,17 @@ func (c *Channel) endBackfill() {
 		t.reportQueueLocked(c)
 		t.noteUnsaved(c.name)
 		t.saveSoon(c.name)
+	}
+}
+
+// cancelBackfill is endBackfill, and waits for the batch that is being copied.
+func (c *Channel) cancelBackfill() {
+	c.endBackfill()
+	c.topic.mu.Lock()
+	retained := c.topic.retainedLocked()
+	c.topic.mu.Unlock()
+	if retained != nil {
+		retained.Ref().awaitMoves()
 	}
 }
 
@@ -103,12 +121,6 @@ func (b *backfill) copyAll() error {
 	t.putting.Unlock() //nolint:staticcheck // only the wait matters
 
 	for b.ctx.Err() == nil {
-		t.mu.Lock()
-		wanted := b.to.backfilling
-		t.mu.Unlock()
-		if !wanted {
-			return nil
-		}
 		if err := b.step(); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
@@ -119,7 +131,7 @@ func (b *backfill) copyAll() error {
 }
 
 // step copies one batch, or waits briefly while a replica may deliver the same messages. It counts as a move, so that
-// a hand-over and a shutdown wait for it. It returns io.EOF after the last batch.
+// a hand-over and a shutdown wait for it. It returns io.EOF if no batch is left to copy.
 func (b *backfill) step() error {
 	b.from.mu.Lock()
 	if !b.from.mayRemoveLocked() {
@@ -135,6 +147,12 @@ func (b *backfill) step() error {
 		b.from.moves.end(queueSize{})
 	}()
 
+	b.topic.mu.Lock()
+	cancelled := !b.to.backfilling
+	b.topic.mu.Unlock()
+	if cancelled {
+		return io.EOF
+	}
 	if b.snapshot == nil {
 		b.snapshot = b.from.snapshot(false)
 	}
@@ -142,6 +160,7 @@ func (b *backfill) step() error {
 	if err != nil {
 		return err
 	}
+	b.topic.env.probe.reach(Backfill)
 	part := importPart{to: b.to.Ref(), batches: batches, backfills: true}
 	receipt, err := part.put()
 	b.receipt.Wait() // keeps the backfill one batch ahead of the replica

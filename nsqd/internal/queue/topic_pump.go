@@ -163,6 +163,8 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 	errs := make([]error, len(channels))
 	t.env.forEachChannel(channels, batch, func(i int, c *Channel) {
 		switch {
+		case refused != nil && c.retention != nil: // it would never repay a loan
+			c.retention.abort(refused)
 		case refused != nil && !c.ephemeral:
 			errs[i] = refused
 		case c.ephemeral && c.showIfViewer(batch):

@@ -27,10 +27,7 @@ import (
 // the backfills and the other queues.
 const retainedDivisor = 4
 
-var (
-	errShortOfSpace = errors.New("disk space is short")
-	errReplicaFull  = errors.New("the replica is short of disk space")
-)
+var errShortOfSpace = errors.New("disk space is short")
 
 // A retention holds the first messages of a topic. Its goroutine opens and removes the channel.
 type retention struct {
@@ -117,7 +114,7 @@ func (t *Topic) loadRetention(saved *datapath.SavedRetention) {
 	hasMessages := c.unfinished() > 0
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if hasMessages {
+	if hasMessages || len(saved.Backfills) > 0 {
 		c.retention.useLocked()
 	}
 	for _, name := range saved.Deleted {
@@ -158,6 +155,7 @@ func (t *Topic) retainedLocked() *Channel {
 func (r *retention) useLocked() {
 	if r.channel != nil && !r.used {
 		r.used = true
+		r.topic.env.retentions.grow(r, chunkOverhead) // publishes need more space from now on
 		r.topic.reportQueueLocked(r.channel)
 	}
 }
@@ -274,6 +272,8 @@ type retentions struct {
 	mu    sync.Mutex // a leaf
 	bytes map[*retention]int64
 	total int64
+
+	yielded time.Time // when yield last freed space
 }
 
 func (rs *retentions) add(r *retention) {
@@ -304,7 +304,7 @@ func (rs *retentions) grow(r *retention, n int64) (total int64, isLarge bool) {
 	return rs.total, rs.bytes[r] >= rs.total/int64(len(rs.bytes))
 }
 
-// abortAll aborts the retentions that take disk space, and returns them. It does not block.
+// abortAll aborts the retentions that are in use, and returns them. It does not block.
 func (rs *retentions) abortAll(reason error) []*retention {
 	rs.mu.Lock()
 	aborted := slices.DeleteFunc(slices.Collect(maps.Keys(rs.bytes)), func(r *retention) bool { return rs.bytes[r] == 0 })
@@ -315,13 +315,19 @@ func (rs *retentions) abortAll(reason error) []*retention {
 	return aborted
 }
 
-// yield frees the disk space of all retentions, and reports whether there were any. No lock is held.
+// yield frees the disk space of all retentions. It reports whether there were any, or whether a concurrent call may
+// have freed their space since the caller's write failed. No lock is held.
 func (rs *retentions) yield() bool {
 	aborted := rs.abortAll(errShortOfSpace)
 	for _, r := range aborted {
 		<-r.done
 	}
-	return len(aborted) > 0
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if len(aborted) > 0 {
+		rs.yielded = time.Now()
+	}
+	return time.Since(rs.yielded) < time.Second
 }
 
 // isRetained reports whether q holds retained messages. No policy applies to those.

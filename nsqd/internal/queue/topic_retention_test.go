@@ -4,6 +4,7 @@ package queue
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -25,6 +26,13 @@ import (
 func (r *replicationRig) poll() {
 	r.t.Helper()
 	resp, err := r.machine.client.Get("http://" + r.lookupd.HTTP + "/lookup?topic=t")
+	r.must(err)
+	resp.Body.Close()
+}
+
+func (r *replicationRig) declare(channel string) {
+	r.t.Helper()
+	resp, err := r.machine.client.Post("http://"+r.lookupd.HTTP+"/channel/create?topic=t&channel="+channel, "", nil)
 	r.must(err)
 	resp.Body.Close()
 }
@@ -164,9 +172,7 @@ func TestDeclaredChannelMissesNothingIfItsTopicStartsDuringAnOutage(t *testing.T
 		r.publishAndFinish(r.primary, 100, 200)
 
 		r.lookupd.reopen()
-		resp, err := r.machine.client.Post("http://"+r.lookupd.HTTP+"/channel/create?topic=t&channel=b", "", nil)
-		r.must(err)
-		resp.Body.Close()
+		r.declare("b")
 		r.await("the channel is copied", func() bool { return r.primary.FindTopic("t").FindChannel("b") != nil })
 		r.wantDelivered(r.primary, "t", "b", sortedNumbers(0, 200))
 
@@ -296,6 +302,55 @@ func TestInterruptedBackfillIsRepeated(t *testing.T) {
 		r.must(err)
 		r.restart(nil)
 		r.wantQueued(r.primary, "b", 100)
+	})
+}
+
+func TestRestoredRetainedMessagesReachALateChannel(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		r.poll()
+		r.publishAndFinish(r.primary, 0, 100)
+		time.Sleep(time.Second)
+		r.must(r.primary.Close())
+		files, err := filepath.Glob(filepath.Join(r.primary.opts.DataPath, "*retained*"))
+		r.must(err)
+		for _, file := range files {
+			r.must(os.Remove(file))
+		}
+
+		r.declare("b")
+		r.primary = r.start(inDir(r.primary.opts.DataPath), withReplica)
+		r.awaitSync()
+		r.wantDelivered(r.primary, "t", "b", sortedNumbers(0, 100))
+		r.wantQueued(r.primary, "a", 0)
+	})
+}
+
+func TestMoveSelectsItsDestinationsAgainIfARetainingTopicHasANewChannel(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r, topic := newRetainingRig(t, nil)
+		channels, err := topic.beginReceive(nil)
+		r.must(err)
+		topic.endReceive()
+		if topic.isOutdated(channels) {
+			t.Error("the current destinations are outdated")
+		}
+		r.queue(r.primary, "t", "b")
+		if _, _, err := (destination{topic: topic}).write(channels, [][]byte{{'m'}}); !errors.Is(err, errOutdatedDestinations) {
+			t.Errorf("the write returns %v", err)
+		}
+	})
+}
+
+func TestReplicationCanEndARetention(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r, _ := newRetainingRig(t, nil)
+		r.primary.replication.EndRetentions(errShortOfSpace)
+		time.Sleep(time.Second)
+		if got := retentionOf(r.primary.Broker); got.Active || got.Aborted == 0 {
+			t.Errorf("the topic reports %+v", got)
+		}
+		r.wantQueued(r.primary, "b", 0)
 	})
 }
 

@@ -27,6 +27,8 @@ type Batch struct {
 // yet. No durable channel can have this name. If version 0.12.0 creates the channel, it collects no backlog on disk.
 const RetainedChannel = "retained#ephemeral"
 
+var errCannotRetain = errors.New("the replica runs a version that cannot take over retained messages")
+
 // ByQueue groups batches that name one queue each.
 func ByQueue(batches []Batch) map[string][]Batch {
 	groups := make(map[string][]Batch)
@@ -104,9 +106,8 @@ type Queues interface {
 	Awaited(queue string) bool
 	// Reclaim frees the disk space of a queue's finished messages as far as possible.
 	Reclaim(queue string)
-	// EndRetentions deletes the messages of every RetainedChannel soon, because the replica lacks disk space. It does
-	// not block, and does not call the Log.
-	EndRetentions()
+	// EndRetentions deletes every RetainedChannel soon, because the replica cannot hold it. It does not block.
+	EndRetentions(reason error)
 	// Discard drops the messages with these keys, because they were finished elsewhere. Messages in flight
 	// stay. It takes ownership of keys.
 	Discard(queue string, keys *idset.Set)

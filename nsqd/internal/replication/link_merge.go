@@ -169,6 +169,9 @@ func (l *Link) accept(reply []byte) (err error) {
 
 	l.merge.remote = remote
 	l.out.groupCommit = remote.SyncWrites
+	if !remote.Retains && !l.readOnly {
+		p.o.Queues.EndRetentions(errCannotRetain)
+	}
 	if err := l.decideVerification(); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -203,6 +204,9 @@ func (p *Primary) Open(q Queue) {
 	defer p.mu.Unlock()
 	if p.retired {
 		return
+	}
+	if l := p.streaming(); l != nil && !l.merge.remote.Retains && strings.HasSuffix(q.Name, ":"+RetainedChannel) {
+		p.o.Queues.EndRetentions(errCannotRetain)
 	}
 	p.ledger.account(q.Name).deletedHere = false
 	known := p.ledger.account(q.Name).flags

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -466,7 +467,7 @@ func (p *Primary) noteFailure(l *Link, was phase, err error) {
 	full, busy := isFull(err), isBusy(err)
 	catchingUp := was != greeting && was != synced
 	if full && (was != greeting || p.refusing()) { // otherwise another candidate may have the space
-		p.o.Queues.EndRetentions()
+		p.o.Queues.EndRetentions(fmt.Errorf("the replica is full: %w", err))
 	}
 	if full && catchingUp { // the estimate may be too low, or the disk has filled meanwhile
 		p.placement.separateUntil = p.o.Now().Add(outgrownRetry << p.placement.outgrown)

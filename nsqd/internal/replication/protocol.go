@@ -84,6 +84,7 @@ type summary struct {
 	Revision int `json:"revision,omitempty"`
 
 	SyncWrites bool `json:"sync_writes,omitempty"` // each request with messages costs the holder an fsync
+	Retains    bool `json:"retains,omitempty"`     // it knows a RetainedChannel; version 0.12.0 does not
 
 	ledger ledger
 }

@@ -148,7 +148,7 @@ func (s *Session) readHello(kind requestKind, payload []byte) error {
 func (s *Session) appendSummary(response []byte, full bool) []byte {
 	c := s.copy
 	o := s.r.o
-	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken, Revision: revision, SyncWrites: o.SyncWrites}
+	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken, Revision: revision, SyncWrites: o.SyncWrites, Retains: true}
 	if c.store == nil { // a read-only session without a copy
 		c.supervision.released = full // no new copy fits, so decide removes this nsqd from the record
 		return appendWithHeader(response, own)

@@ -282,7 +282,7 @@ func (q *simQueues) Awaited(queue string) bool {
 	return q.awaited[queue] && len(q.storage[queue].current) == 0
 }
 func (q *simQueues) Reclaim(string)       {}
-func (q *simQueues) EndRetentions()       {}
+func (q *simQueues) EndRetentions(error)  {}
 func (q *simQueues) Published() bool      { return q.published }
 func (q *simQueues) SetFailure(err error) { q.unhealthy = err }
 
