@@ -100,6 +100,9 @@ const (
 	AllDeferred    Defect = "all-deferred"
 	ForgetPause    Defect = "forget-pause"
 	ImportUnpaused Defect = "import-unpaused"
+
+	ForgetRetention    Defect = "forget-retention"
+	ImportOnlyRetained Defect = "import-only-retained"
 )
 
 // A Description explains a defect in one sentence.
@@ -149,6 +152,8 @@ var Simulated = []Description{
 	{AllDeferred, "the statistics count every unread message as deferred"},
 	{ForgetPause, "a start ignores the pause of a channel in nsqd.dat"},
 	{ImportUnpaused, "a failover drops the pauses of the queues that it creates"},
+	{ForgetRetention, "a restart ends the retention of a topic's first messages"},
+	{ImportOnlyRetained, "a failover gives retained messages to no channel that exists already"},
 }
 
 // All lists the defects that nsqdrill must find.

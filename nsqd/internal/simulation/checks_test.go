@@ -3,6 +3,7 @@
 package simulation
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -91,6 +92,9 @@ func (w *world) queued(selected func(*host) *process) (counts map[channel]int, p
 			if t.Depth > 0 {
 				places = append(places, fmt.Sprintf("%d in %s on %v", t.Depth, t.Name, h))
 			}
+			if t.Retention != nil && t.Name == ordersB.topic && w.LateChannel > 0 { // its backfill may not have run
+				counts[ordersB] += int(t.Retention.Messages)
+			}
 			before := counts[ordersA]
 			for _, c := range w.channels() {
 				if c.topic == t.Name {
@@ -149,6 +153,9 @@ func (w *world) checkRecovered() error {
 	}
 	if _, places := w.queued((*host).serving); places != nil {
 		return fmt.Errorf("progress: messages remain: %q", places)
+	}
+	if w.retains() {
+		return errors.New("progress: a topic still retains its first messages")
 	}
 	if err := w.unprotected(); err != nil && w.Replicated {
 		return fmt.Errorf("progress: %w", err)

@@ -25,6 +25,10 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 			w.tasks.Go(func() { w.tailDeadLetters(p) })
 			continue
 		}
+		if w.isLate(c) {
+			p.lacksChannel.Store(true)
+			continue
+		}
 		for slices.Contains(w.channels(), c) && !w.createChannel(p, c) {
 			if !ctxtime.Sleep(p.alive, time.Second) {
 				return
@@ -40,6 +44,9 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 		}
 		rng := fork(rng)
 		w.tasks.Go(func() {
+			if c == ordersB && p.lacksChannel.Load() {
+				w.createLateChannel(p)
+			}
 			keepsBacklog := c == ordersB && w.Backlog
 			keepsDeadLetters := c == w.deadLetters() && (w.Backlog || w.Abandoned)
 			if c == ordersOld || keepsBacklog || keepsDeadLetters {

@@ -64,6 +64,8 @@ type config struct {
 	DropOldest      bool // on events/a
 	Overflows       bool // publishers exceed that limit
 
+	LateChannel time.Duration // when orders/b is created; see retention_test.go
+
 	MaxIdle time.Duration // of events/idle; 0 if there is no such channel; see idle_test.go
 
 	Graceful    bool // the only faults are the graceful stops of the opening; see planned_test.go

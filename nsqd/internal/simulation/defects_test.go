@@ -107,6 +107,10 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "unsynced backlog"
 	case defect.On(defect.ImportUnpaused):
 		return c.Opening == "inspection" && c.Replicated
+	case defect.On(defect.ForgetRetention):
+		return c.LateChannel > 0
+	case defect.On(defect.ImportOnlyRetained):
+		return c.LateChannel > 0 && c.Replicated
 	case defect.On(defect.LastIdleAnswer):
 		return c.MaxIdle > 0
 	}

@@ -31,6 +31,9 @@
 // A tenth of the seeds start five or six nsqds one after another, in two or three zones. A whole zone then loses
 // power, is partitioned or is permanently lost, at a round trip of 2 or 60 ms.
 //
+// In about a sixth of the seeds, one channel is created up to a minute after its topic. Its consumer has polled
+// before, so the channel must receive every message.
+//
 // In half of all seeds, each publisher has up to 16 commands in flight on one connection. An OK does not name its
 // command, so the publisher mixes in commands that nsqd must refuse.
 //

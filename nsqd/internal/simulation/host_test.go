@@ -63,6 +63,8 @@ type host struct {
 	full, fullAgain bool
 	// detectsTears is set while the ledger on the disk is sure to list a replica; see diskqueue.Options.SkipTorn.
 	detectsTears bool
+	// abortedRetention is set once a topic has reported that it no longer retains its first messages.
+	abortedRetention bool
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
 	stoppedID string
 
@@ -84,6 +86,8 @@ type process struct {
 	serving  atomic.Bool               // from the end of Open to the start of Close
 	stopped  atomic.Pointer[time.Time] // the start of Close; nil before
 	prepared atomic.Bool               // its channels exist
+
+	lacksChannel atomic.Bool // except for orders/b; see config.LateChannel
 
 	parked atomic.Bool // it has parked a message
 

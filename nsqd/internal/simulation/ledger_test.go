@@ -40,6 +40,7 @@ type message struct {
 
 	writtenOn, syncedOn hostSet // see checkStored
 
+	retained      bool // orders/b may not have existed
 	refused       bool // nsqd must not have stored it
 	moved         bool // see noteMoved
 	expedited     bool // see expedite

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -24,6 +25,7 @@ const (
 	unsynced     limit = "not synced"
 	oneCopy      limit = "acknowledged with one copy"
 	releasedCopy limit = "copy released"
+	notRetained  limit = "retention ended early"
 	failedCopy   limit = "failed fsync of the copy, and loss of the original"
 
 	// These permit a damaged, repeated or early delivery.
@@ -76,6 +78,7 @@ var documented = map[limit]struct{ page, heading string }{
 	oneCopy:        {guaranteesPage, "Durability"},
 	releasedCopy:   {"reference/replication.md", "Disk space"},
 	failedCopy:     {storagePage, "Failing or hung disks"},
+	notRetained:    {channelsPage, "Consumers that start before their topic"},
 	tornBody:       {storagePage, "Other effects of a power failure"},
 	repeated:       {guaranteesPage, "Duplicates"},
 	inFlight:       {guaranteesPage, "Duplicates"},
@@ -152,6 +155,9 @@ func (l *ledger) countRecords(d *simdisk.Disk) {
 		within := func(c channel) int { return counts[c.topic] + counts[c.topic+":"+c.name] }
 		for c, f := range m.fates {
 			f.records = max(f.records, within(c)+within(m.origin.w.deadLetters()))
+			if c == ordersB && m.retained { // a crash repeats an unfinished backfill
+				f.records = max(f.records, within(c)+counts[c.topic+":"+replication.RetainedChannel])
+			}
 		}
 	}
 }

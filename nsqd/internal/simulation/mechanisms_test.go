@@ -14,24 +14,26 @@ import (
 
 // The mechanisms that nsqd reports in its log.
 const (
-	rescueFile    queue.Mechanism = "rescue file"
-	failover      queue.Mechanism = "failover"
-	copyRelease   queue.Mechanism = "release of a copy"
-	stateRejected queue.Mechanism = "rejection of a channel's state"
+	rescueFile       queue.Mechanism = "rescue file"
+	failover         queue.Mechanism = "failover"
+	copyRelease      queue.Mechanism = "release of a copy"
+	stateRejected    queue.Mechanism = "rejection of a channel's state"
+	retentionAborted queue.Mechanism = "early end of a retention"
 )
 
 // logged has the start of the log message of each such mechanism.
 var logged = map[queue.Mechanism]string{
-	rescueFile:    "loaded the messages that the last shutdown rescued",
-	failover:      "failover complete",
-	copyRelease:   "deleting the copy of another nsqd's messages for lack of disk space",
-	stateRejected: "cannot restore the state of a channel",
+	rescueFile:       "loaded the messages that the last shutdown rescued",
+	failover:         "failover complete",
+	copyRelease:      "deleting the copy of another nsqd's messages for lack of disk space",
+	stateRejected:    "cannot restore the state of a channel",
+	retentionAborted: "TOPIC(orders): no longer retaining",
 }
 
 // reachedWithin has the number of consecutive seeds that must reach each mechanism.
 var reachedWithin = map[queue.Mechanism]int{
 	queue.Compaction: 40, queue.Parking: 40, queue.Eviction: 40, rescueFile: 40, failover: 40, queue.Repair: 200, copyRelease: 500,
-	queue.StateRestore: 40, queue.Unloading: 40, stateRejected: 200,
+	queue.StateRestore: 40, queue.Unloading: 40, stateRejected: 200, queue.Backfill: 40, retentionAborted: 500,
 }
 
 // actionsWithin is the number of consecutive seeds in which each action must take effect.
@@ -95,6 +97,9 @@ func (l watchedLog) Log(level hclog.Level, text string, args ...any) {
 		l.p.reach(m)
 		if m == failover {
 			l.p.host.w.tasks.Go(func() { l.p.auditStats("a failover") })
+		}
+		if m == retentionAborted {
+			l.p.host.noteAbortedRetention()
 		}
 		if m == copyRelease {
 			l.p.host.noteRelease(args[1].(string))

@@ -163,6 +163,7 @@ func (w *world) newPublication(p *process, topic string, count int, delay time.D
 	if overflows {
 		w.ledger.excuse(dropped, func(m *message, c channel) bool { return c == eventsA && m.mayBeOn(p.host) })
 	}
+	w.noteRetained(p, c.messages)
 	w.excuseRemovals()
 	return c
 }

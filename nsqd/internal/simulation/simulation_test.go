@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/testing/seeded"
 )
@@ -172,6 +173,7 @@ func simulate(seed uint64) (*world, error) {
 		first = w.vary(seed)
 		w.Memory = newMemoryCycle(seeded.Pinned(seed, 16))
 		w.Pipelining = seeded.Pinned(seed, 17).IntN(2) == 0
+		w.LateChannel = w.chooseLateChannel(seeded.Pinned(seed, 30))
 	}
 	if !w.mayShowDefect() {
 		return w, nil
@@ -214,7 +216,11 @@ func simulate(seed uint64) (*world, error) {
 		},
 		func() error {
 			endPartial()
-			return w.await(2*time.Minute, w.checkRecovered)
+			limit := 2 * time.Minute
+			if w.retains() {
+				limit += wire.RetentionPeriod
+			}
+			return w.await(limit, w.checkRecovered)
 		},
 		w.checkPlacement,
 		w.checkPublishes,

@@ -191,6 +191,7 @@ func (l *ledger) untouched(p *process, since time.Time) map[channel]queueState {
 			n := counts[c]
 			switch {
 			case f.delivered || f.excuse != "" || (c == ordersA && p.host.w.MaxAge):
+			case c == ordersB && m.retained: // its backfill may not have run
 			case m.due.Equal(m.published), latestDue.Before(since.Add(-time.Second)) && !p.host.w.Flood: // a flood is unparked in small batches
 				n.Depth++
 			case time.Until(m.due) > time.Second && !m.mayBeEarly:

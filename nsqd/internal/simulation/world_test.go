@@ -36,6 +36,7 @@ type world struct {
 	clients *nsqtest.Process
 	admin   *clusterinfo.Client
 	ledger  ledger
+	lateAt  time.Time // see config.LateChannel
 
 	// The phases of a run. Each context is cancelled when its phase ends, and ends the earlier ones too.
 	faulty  context.Context // temporary faults last, and publishers run
@@ -122,6 +123,7 @@ func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+	w.pollForLateChannel()
 	for i := range w.Hosts {
 		w.hosts = append(w.hosts, &host{
 			w: w, name: string(rune('A' + i)), number: i, ip: netip.AddrFrom4([4]byte{10, 0, 0, byte(1 + i)}),

@@ -21,6 +21,11 @@ var queuePatches = []patch{
 	after("nsqd/internal/tcp", `func (p *pipeline) post(frames []byte) {`,
 		`if defect.On(defect.ReorderedResponse) { p.client.sendResponses(frames); return }`),
 
+	after("nsqd/internal/queue", `func (t *Topic) loadRetention(saved *datapath.SavedRetention) {`,
+		`if defect.On(defect.ForgetRetention) { saved = nil }`),
+	after("nsqd/internal/queue", `func (p *importPart) passRetained() error {`,
+		`if defect.On(defect.ImportOnlyRetained) { return nil }`),
+
 	after("nsqd/internal/queue", `func (t *Topic) followsBacklogLocked(n int) bool {`,
 		`if defect.On(defect.OvertakeBacklog) { return false }`),
 	after("nsqd/internal/queue", `keepFrom, kept := b.held.unchangedTail()`,

@@ -1,0 +1,78 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"nsqraft/internal/api/stats"
+	"nsqraft/internal/ctxtime"
+)
+
+// With config.LateChannel, the consumer of orders/b has polled the registry before any nsqd ran, and creates its channel
+// only later. The ledger still owes that channel every message, which the topic's retention must provide.
+
+// chooseLateChannel returns the value of config.LateChannel.
+func (c config) chooseLateChannel(rng *rand.Rand) time.Duration {
+	needsChannel := slices.Contains([]string{"inspection", "planned stops"}, c.Opening) // they count its messages
+	if needsChannel || rng.IntN(5) > 0 {
+		return 0
+	}
+	return between(rng, 2*time.Second, time.Minute)
+}
+
+// pollForLateChannel precedes the start of the hosts.
+func (w *world) pollForLateChannel() {
+	w.lateAt = time.Now().Add(w.LateChannel)
+	if w.LateChannel > 0 {
+		w.probe(lookupds[0], "/lookup?topic="+ordersB.topic)
+	}
+}
+
+// isLate reports whether it is too early to create the channel.
+func (w *world) isLate(c channel) bool {
+	return c == ordersB && time.Now().Before(w.lateAt) && w.faulty.Err() == nil
+}
+
+// createLateChannel creates orders/b on a process that has started without it.
+func (w *world) createLateChannel(p *process) {
+	for w.isLate(ordersB) || !w.createChannel(p, ordersB) {
+		if !ctxtime.Sleep(p.alive, 250*time.Millisecond) {
+			return
+		}
+	}
+	p.lacksChannel.Store(false)
+}
+
+// noteRetained records which of the new messages depend on a retention.
+func (w *world) noteRetained(p *process, messages []*message) {
+	if !p.lacksChannel.Load() {
+		return
+	}
+	w.ledger.mu.Lock()
+	for _, m := range messages {
+		m.retained = true
+	}
+	w.ledger.mu.Unlock()
+	if p.host.is(&p.host.abortedRetention) {
+		p.host.noteAbortedRetention()
+	}
+}
+
+// noteAbortedRetention records that the host has reported the early end of a retention.
+func (h *host) noteAbortedRetention() {
+	h.set(&h.abortedRetention, true)
+	h.w.ledger.excuse(notRetained, func(m *message, c channel) bool { return c == ordersB && m.retained && m.mayBeOn(h) })
+}
+
+// retains reports whether a running nsqd has a retention.
+func (w *world) retains() bool {
+	return slices.ContainsFunc(w.hosts, func(h *host) bool {
+		p := h.serving()
+		return p != nil && slices.ContainsFunc(p.server.Stats(stats.Filter{}).Topics, func(t stats.Topic) bool {
+			return t.Retention != nil && t.Retention.Active
+		})
+	})
+}
