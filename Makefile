@@ -85,15 +85,15 @@ vet: ## run go vet on all modules
 gofmt: ## fail if gofmt would change a file
 	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "not formatted; run: gofmt -w" $$files; exit 1; fi
 
-# go tool -n builds a tool and prints its path.
+# go tool -n builds a tool and prints its path. Without -n, it exits with 0 if a signal kills the tool.
 lint: ## run golangci-lint on all modules, and actionlint on the GitHub workflow
 	@golangci=$$(go tool -C tools/lint -n golangci-lint) || exit 1; status=0; \
 	for dir in $(GO_DIRS); do echo "golangci-lint in $$dir"; (cd $$dir && "$$golangci" run ./...) || status=1; done; \
-	echo actionlint; go tool -modfile=tools/go.mod actionlint .github/workflows/*.yml || status=1; \
+	echo actionlint; actionlint=$$(go tool -modfile=tools/go.mod -n actionlint) && "$$actionlint" .github/workflows/*.yml || status=1; \
 	exit $$status
 
 vulncheck: ## check the programs for known vulnerabilities (needs access to vuln.go.dev)
-	go tool -modfile=tools/go.mod govulncheck ./cmd/...
+	govulncheck=$$(go tool -modfile=tools/go.mod -n govulncheck) && "$$govulncheck" ./cmd/...
 
 browser: ## test nsqadmin in a browser, with screenshots in artefacts/browser (needs Chromium)
 	go test -C nsqadmin/browser $(TESTFLAGS) -count=1 -timeout 10m . -must

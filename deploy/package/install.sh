@@ -52,11 +52,13 @@ nsqctl() { "$native/nsqctl" "$@"; }
 nsqctl man "$root/share/man/man1" 2>/dev/null
 
 # manual PROGRAM SUMMARY [.nf] converts the help text on standard input to a man page.
-# With .nf, line breaks are preserved.
+# With .nf, line breaks are preserved. A pipeline would hide the failure of a program, because sh
+# has no pipefail, so the programs write to files.
 manual() {
+    "$native/$1" --version >"$work/version"
     {
         printf '.TH %s 1 "" "%s" NSQ\n.SH NAME\n%s \\- %s\n.SH DESCRIPTION\n%s\n' \
-            "$(echo "$1" | tr '[:lower:]' '[:upper:]')" "$("$native/$1" --version | head -n 1)" "$1" "$2" "${3:-.PP}"
+            "$(echo "$1" | tr '[:lower:]' '[:upper:]')" "$(head -n 1 "$work/version")" "$1" "$2" "${3:-.PP}"
         sed -e 's/\\/\\e/g' -e 's/-/\\-/g' -e "s/^[.']/\\\\\&&/" | awk '
             /^  \\-/         { print ".TP\n\\fB" substr($0, 3) "\\fR"; next }
             /^Example:$/     { print ".SH EXAMPLE\n.nf"; next }
@@ -65,7 +67,8 @@ manual() {
     } >"$root/share/man/man1/$1.1"
 }
 while read -r program summary; do
-    "$native/$program" --help 2>&1 | manual "$program" "$summary"
+    "$native/$program" --help >"$work/help" 2>&1
+    manual "$program" "$summary" <"$work/help"
 done <<'END'
 nsq_tail print the messages of a topic
 to_nsq publish lines from standard input
@@ -74,8 +77,8 @@ nsq_to_file archive messages in files
 nsq_to_http send messages to HTTP servers
 nsq_to_nsq publish messages to another nsqd
 END
-for command in '' run check explain list; do "$native/nsqdrill" $command --help | sed 's/^  -/   -/'; done |
-    manual nsqdrill 'inject faults into an NSQ cluster and check its guarantees' .nf
+for command in '' run check explain list; do "$native/nsqdrill" $command --help; done >"$work/help"
+sed 's/^  -/   -/' "$work/help" | manual nsqdrill 'inject faults into an NSQ cluster and check its guarantees' .nf
 nsqctl completion bash >"$root/share/bash-completion/completions/nsqctl"
 nsqctl completion zsh >"$root/share/zsh/site-functions/_nsqctl"
 nsqctl completion fish >"$root/share/fish/vendor_completions.d/nsqctl.fish"
@@ -93,10 +96,11 @@ install -m 644 deploy/watching/* deploy/haproxy/* "$doc/examples/"
 # The production setup is outside share/doc, which minimal systems exclude from packages.
 install -m 644 deploy/production/* deploy/haproxy/haproxy-tls.cfg deploy/watching/alerts.yaml "$root/share/nsqraft/production/"
 install -m 755 deploy/production/*.sh "$root/share/nsqraft/production/"
-(cd deploy && find ansible -type f ! -name '*.pyc') | while read -r file; do
+(cd deploy && find ansible -type f ! -name '*.pyc') >"$work/playbook"
+while read -r file; do
     mkdir -p "$root/share/nsqraft/$(dirname "$file")"
     install -m 644 "deploy/$file" "$root/share/nsqraft/$file"
-done
+done <"$work/playbook"
 install -m 755 deploy/ansible/drill.sh "$root/share/nsqraft/ansible/"
 
 # The manual and the files that it links to keep their relative paths, so that the links work.

@@ -41,8 +41,10 @@ for target; do
     sed -i "s|/usr/local/bin/|/usr/bin/|" "$ROOT"/usr/lib/systemd/system/*.service
     gzip -9n "$ROOT"/usr/share/man/man1/*
     find "$ROOT" "$DEBIAN" -exec touch --date="@$SOURCE_DATE_EPOCH" {} + # nfpm preserves modification times
+    # "go tool" exits with 0 if a signal kills the tool, so it only builds nfpm and prints its path.
+    nfpm=$(GOOS='' GOARCH='' go tool -modfile=tools/go.mod -n nfpm)
     for kind in deb rpm; do
-        GOOS='' GOARCH='' go tool -modfile=tools/go.mod nfpm package --config deploy/package/nfpm.yaml --packager $kind --target "$out/$name.$kind" >&2
+        "$nfpm" package --config deploy/package/nfpm.yaml --packager $kind --target "$out/$name.$kind" >&2
     done
     # Compose and the Kubernetes manifests use nsqraft:latest.
     tag=nsqraft:${VERSION/+/-} busybox=BUSYBOX_$GOARCH
@@ -53,4 +55,6 @@ for target; do
         echo "$busybox is not set; skipping the upstream-compatible image" >&2
     fi
 done
-cd "$out" && sha256sum nsqraft-"$VERSION"-* >SHA256SUMS
+cd "$out"
+sha256sum nsqraft-"$VERSION"-* >"$work/SHA256SUMS"
+mv "$work/SHA256SUMS" .

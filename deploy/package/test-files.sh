@@ -71,3 +71,20 @@ for name in "$manifests" "$compose" nsqraft:compat "nsqraft:${version/+/-}"{,-co
     images list --quiet | grep -xF "docker.io/library/$name" >/dev/null || die "containerd does not have $name, only: $(images list --quiet)"
 done
 say "ok: containerd imports the images under the names that the manifests use"
+
+# This go behaves as if a signal killed nfpm, after which "go tool" exits with 0.
+mkdir "$work/killing"
+printf '#!/bin/sh\nkill -9 $$\n' >"$work/killing/nfpm"
+cat >"$work/killing/go" <<END
+#!/bin/sh
+case "\$*" in
+"tool "*" -n nfpm") echo "$work/killing/nfpm" ;;
+"tool "*) ;;
+*) exec "$(command -v go)" "\$@" ;;
+esac
+END
+chmod +x "$work/killing"/*
+status=0
+PATH=$work/killing:$PATH deploy/package/package.sh "$work/killed" "linux/$(go env GOARCH)" >/dev/null 2>&1 || status=$?
+[[ $status == 137 && ! -e $work/killed/SHA256SUMS ]] || die "package.sh exits with $status or writes SHA256SUMS after nfpm is killed"
+say "ok: package.sh fails if nfpm is killed"
