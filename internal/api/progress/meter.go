@@ -55,11 +55,13 @@ type Meter struct {
 	requeues, timeouts               uint64 // since the last finish that was no discard
 	finishedAttempts, failedAttempts uint16 // of the last finished message, and the highest since; 0 if unknown
 
-	lastRequeue time.Duration
-	unresolved  bool   // see Channel.Unresolved
-	answers     uint16 // one bit for each of the latest finishes and requeues, set for a requeue
-	limit       attemptLimit
-	suspicion   suspicion
+	lastRequeue        time.Duration
+	lastUnusualRequeue time.Duration // excludes the retries that the last finished message needed too
+
+	unresolved bool   // see Channel.Unresolved
+	answers    uint16 // one bit for each of the latest finishes and requeues, set for a requeue
+	limit      attemptLimit
+	suspicion  suspicion
 
 	results                   results
 	loss                      lossHold
@@ -190,6 +192,9 @@ func (m *Meter) Failed(now time.Duration, requeued, timedOut int, attempts uint1
 	if requeued > 0 {
 		m.answers = ^(^m.answers << requeued)
 		m.lastRequeue = now
+		if attempts >= m.finishedAttempts {
+			m.lastUnusualRequeue = now
+		}
 		m.limit.requeued(now, attempts)
 	}
 	m.requeues += uint64(requeued)
@@ -306,7 +311,7 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 		c.Retrying = m.failedAttempts < m.finishedAttempts
 	}
 	c.Result = m.readResult(now, c)
-	c.Losing = m.loss.update(now, max(m.lastRequeue, m.successes.began), c.Result, c.AcceptedLoss())
+	c.Losing = m.loss.update(now, max(m.lastUnusualRequeue, m.successes.began), c.Result, c.AcceptedLoss())
 	c.DiscardsTimedOut = c.Result.Discarded > 0 && m.limit.highest < clientAttempts
 	if c.OldestAge > 0 {
 		c.LatestRequeues = bits.OnesCount16(m.answers)

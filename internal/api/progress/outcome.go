@@ -203,8 +203,8 @@ type lossHold struct {
 	until time.Duration
 }
 
-// update takes the result at now and the time of the last requeue or loss, and returns Channel.Losing. Few
-// lost messages cannot begin the problem, but they prolong it, because a slow channel has few in its windows.
+// update takes the result at now and the time of the last loss or unusual requeue, and returns Channel.Losing.
+// Few lost messages cannot begin the problem, but they prolong it, because a slow channel has few in its windows.
 func (h *lossHold) update(now, lastFailure time.Duration, r Result, limit int) bool {
 	lost, accepted := 100*r.Lost(), uint64(limit)*(r.Finished+r.Removed)
 	causeLasts := now-lastFailure < lossQuiet && 2*lost > accepted

@@ -110,6 +110,24 @@ func TestARedriveOrARepairEndsAHeldLoss(t *testing.T) {
 	}
 }
 
+func TestUsualRetriesDoNotHoldALoss(t *testing.T) {
+	for finishedAt, want := range map[uint16]bool{1: true, 2: false} {
+		m := NewMeter(0)
+		m.Finished(0, 89, finishedAt)
+		m.Removed(11)
+		var c Channel
+		for now := step; now < 2*lossQuiet; now += time.Minute {
+			m.Advance(now, 0)
+			m.Read(now, time.Unix(1, 0).Add(now), &c)
+			m.Failed(now, 1, 0, 1)
+			m.Finished(now, 5, finishedAt)
+		}
+		if c.Losing != want {
+			t.Errorf("messages succeed at attempt %d: Losing is %t, want %t", finishedAt, c.Losing, want)
+		}
+	}
+}
+
 func TestRemovalsAreReportedForAnHour(t *testing.T) {
 	var status policy.Status
 	status.Expired.Add(1, 1000)

@@ -35,7 +35,7 @@ type Channel struct {
 	Overdue bool   `json:"overdue,omitempty"`
 	Result  Result `json:"result,omitzero"`
 	// Losing is true from a reading at which the loss exceeds its limit, until the lost share has been within
-	// the limit for 15 minutes or has fallen to half of it, or until no message was requeued or lost for five.
+	// the limit for 15 minutes or has fallen to half of it, or until the failures have stopped for five minutes.
 	Losing bool `json:"losing,omitempty"`
 	Limits
 

@@ -160,7 +160,8 @@ func (s *service) answer(m Delivery) {
 		j.fails = true
 		s.must(s.target.requeue(s.co, m.ID, 10*time.Minute))
 		if int(m.Attempts) == s.rule.MaxAttempts {
-			s.depart(j, true, rare)
+			// The manual's long loss window includes the good messages of a batch only for one delay limit.
+			s.depart(j, true, rare && time.Since(j.due) <= s.promise)
 		}
 	case m.Attempts <= s.consumer.retries:
 		s.must(s.target.requeue(s.co, m.ID, 5*time.Second))
