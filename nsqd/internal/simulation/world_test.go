@@ -176,9 +176,6 @@ func (w *world) observe() {
 			if tight := free < d.Size()/4; tight || condition != simdisk.Working {
 				w.disturb()
 			}
-			if free < lowSpace {
-				w.ledger.noteBypass(h)
-			}
 			w.observeTopicBacklog(h)
 		}
 		w.mu.Lock()
