@@ -312,10 +312,7 @@ func (q *Queue) file(number int64) string {
 	return fmt.Sprintf("%s.diskqueue.%06d.dat", q.name, number)
 }
 
-func (q *Queue) meta() string { return q.name + MetaSuffix }
-
-// MetaSuffix follows the name of a queue in the name of its meta file.
-const MetaSuffix = ".diskqueue.meta.dat"
+func (q *Queue) meta() string { return q.name + ".diskqueue.meta.dat" }
 
 // Depth returns the number of messages that were put and not yet returned by Next. After
 // corruption, it may be too high until Next has passed the affected segment. It is 0 if and only if

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
@@ -21,8 +22,9 @@ const importConcurrency = 64
 type importPart struct {
 	queue     string
 	batches   []replication.Batch
-	foreign   bool // the messages get new IDs
-	backfills bool // the messages are retained ones, for a channel that lacks them
+	foreign   bool       // the messages get new IDs
+	backfills bool       // the messages are retained ones, for a channel that lacks them
+	omit      *idset.Set // the messages of the batches that are not added; may be nil
 
 	to  Ref
 	err error // of the first step that failed
@@ -121,6 +123,9 @@ func (p *importPart) unpack() (messages []*Message, origins [][]byte) {
 		for rest := b.Frames; len(rest) > 0; {
 			m := &Message{notBefore: b.Until}
 			rest = m.unpack(rest)
+			if p.omit != nil && p.omit.Has(idset.Key(m.ID)) {
+				continue
+			}
 			var encoded []byte
 			if b.Origins {
 				m.Body, encoded = replication.CutOrigin(m.Body)
@@ -179,6 +184,9 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	t := p.to.topic
 	env := t.env
 	messages, origins := p.unpack()
+	if len(messages) == 0 {
+		return receipt, nil
+	}
 	if _, err := t.beginReceive(p.to.channel); err != nil { // keeps DeleteTopicIfEmpty from deleting the messages
 		return receipt, err
 	}

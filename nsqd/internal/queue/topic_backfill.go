@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -77,10 +78,11 @@ type backfill struct {
 	from Ref
 	to   *Channel
 
-	held     bool // it has not released the topic's hold yet
-	snapshot *queueSnapshot
-	copied   int                 // bytes
-	receipt  replication.Receipt // of the last batch
+	held      bool // it has not released the topic's hold yet
+	snapshot  *queueSnapshot
+	takenOver *idset.Set          // the messages of the snapshot that a replica has taken over; may be nil
+	copied    int                 // bytes
+	receipt   replication.Receipt // of the last batch
 }
 
 func (b *backfill) run() {
@@ -154,6 +156,11 @@ func (b *backfill) step() error {
 		return io.EOF
 	}
 	if b.snapshot == nil {
+		b.from.mu.Lock()
+		if b.from.discarded != nil {
+			b.takenOver = b.from.discarded.Clone()
+		}
+		b.from.mu.Unlock()
 		b.snapshot = b.from.snapshot(false)
 	}
 	batches, err := b.snapshot.Next()
@@ -161,7 +168,7 @@ func (b *backfill) step() error {
 		return err
 	}
 	b.topic.env.probe.reach(Backfill)
-	part := importPart{to: b.to.Ref(), batches: batches, backfills: true}
+	part := importPart{to: b.to.Ref(), batches: batches, backfills: true, omit: b.takenOver}
 	receipt, err := part.put()
 	b.receipt.Wait() // keeps the backfill one batch ahead of the replica
 	b.receipt = receipt

@@ -10,7 +10,6 @@ import (
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/nsqd/internal/diskqueue"
 	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -98,8 +97,8 @@ func (t *Topic) isEndingLocked() bool { return t.closing || t.env.stopping.Err()
 // loadRetention continues the retention of a topic that is being loaded, for a whole period: no consumer could find
 // this nsqd while it was down. The topic's channels exist.
 func (t *Topic) loadRetention(saved *datapath.SavedRetention) {
-	// An older version or upstream nsqd drops the retention from nsqd.dat, but leaves its files.
-	if saved == nil && !t.env.dir.MayHaveFile(t.name+":"+replication.RetainedChannel+diskqueue.MetaSuffix) {
+	// The files remain if their removal has failed, or if another version has dropped the retention from nsqd.dat.
+	if saved == nil && !t.env.dir.HadFiles(t.name+":"+replication.RetainedChannel) {
 		return
 	}
 	c := t.retain(false)
@@ -203,7 +202,7 @@ func (r *retention) run() {
 
 	if c != nil {
 		if err := c.remove(); err != nil {
-			t.env.log.Error("TOPIC("+t.name+"): failed to remove the retained messages", "err", err)
+			t.env.log.Error("TOPIC("+t.name+"): failed to remove the retained messages; the next start removes them", "err", err)
 		}
 		c.backlog.replication.save()
 	}

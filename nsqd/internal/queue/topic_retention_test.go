@@ -326,6 +326,22 @@ func TestRestoredRetainedMessagesReachALateChannel(t *testing.T) {
 	})
 }
 
+func TestReturningPrimaryBackfillsNothingThatItsReplicaHasTakenOver(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newReplicatedPair(t)
+		r.poll()
+		r.publishAndFinish(r.primary, 0, 1000)
+		time.Sleep(time.Second)
+		dir := r.failOver(1000)
+		r.wantDelivered(r.replica, "t", "b", sortedNumbers(0, 1000))
+		time.Sleep(5 * time.Second)
+
+		r.primary = r.start(inDir(dir), withReplica)
+		r.awaitSync()
+		r.wantQueued(r.primary, "b", 0)
+	})
+}
+
 func TestMoveSelectsItsDestinationsAgainIfARetainingTopicHasANewChannel(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r, topic := newRetainingRig(t, nil)
@@ -451,6 +467,9 @@ func TestStoredRetentionOpens(t *testing.T) {
 			r, _ := newRetainingRig(t, nil)
 			dir := r.primary.opts.DataPath
 			r.restart(func(*options.Options) {
+				if c.key == "" { // as after a removal that has failed halfway
+					r.must(os.Remove(filepath.Join(dir, "t:retained#ephemeral.diskqueue.meta.dat")))
+				}
 				stored := `{"topics":[{"name":"t","channels":[{"name":"a"},{"name":"b"}]` + c.key + `}]}`
 				r.must(os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(stored), 0o600))
 			})

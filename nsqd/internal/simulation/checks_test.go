@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -212,6 +213,8 @@ func (w *world) checkFreed(h *host) error {
 		case strings.HasPrefix(name, "replicas/"):
 			allowed = 2
 		case h.is(&h.failedDisk) && !strings.Contains(name, ":"): // a topic keeps the messages that a channel has failed to sync
+			continue
+		case h.is(&h.failedDisk) && strings.HasSuffix(name, replication.RetainedChannel): // see unremoved
 			continue
 		}
 		if n > allowed {

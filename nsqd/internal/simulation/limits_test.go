@@ -54,6 +54,7 @@ const (
 	// These permit other effects.
 	unsavedPause   limit = "pause on a full disk"
 	unheardPrimary limit = "primary lost while its replica was stopped"
+	unremoved      limit = "retained messages left by a failing disk"
 	badFile        limit = "file kept as damaged"
 
 	lateRepair limit = "resynchronization when a read meets the damage of a crash"
@@ -90,6 +91,7 @@ var documented = map[limit]struct{ page, heading string }{
 	longStop:       {replicationPage, "Restarts and reboots"},
 	unheardPrimary: {replicationPage, "Failover delays"},
 	unsavedPause:   {storagePage, "Disk reserve"},
+	unremoved:      {storagePage, "Temporary write errors"},
 	badFile:        {storagePage, "Damaged files"},
 	lateRepair:     {storagePage, "Damaged files"},
 	beingRead:      {"reference/http-api.md", "Health and diagnostics"},

@@ -217,7 +217,7 @@ func simulate(seed uint64) (*world, error) {
 		func() error {
 			endPartial()
 			limit := 2 * time.Minute
-			if w.retains() {
+			if w.LateChannel > 0 || w.retains() {
 				limit += wire.RetentionPeriod
 			}
 			return w.await(limit, w.checkRecovered)

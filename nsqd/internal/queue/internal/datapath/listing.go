@@ -89,6 +89,17 @@ func (d *Directory) MayHaveFile(name string) bool {
 	return found
 }
 
+// HadFiles reports whether the listing at the start had a file of the named queue. It is false once the stored queues
+// are loaded.
+func (d *Directory) HadFiles(queue string) bool {
+	files := d.loading.Load()
+	if files == nil {
+		return false
+	}
+	next, _ := slices.BinarySearch(files.names, queue+".")
+	return next < len(files.names) && strings.HasPrefix(files.names[next], queue+".")
+}
+
 func (d *Directory) removeUnused(path string) {
 	if err := d.fs.Remove(path); err != nil {
 		d.log.Warn("cannot remove an unused file", "err", err)
