@@ -84,7 +84,10 @@ func (t *Topic) Store(b *Batch, delay time.Duration) (Pending, error) {
 
 	channels, receipt, err := t.admitAndStore(b, delay)
 	if datadir.IsFull(err) && t.env.retentions.yield() {
-		b.detach() // some channels may have the messages, and then receive them twice
+		b.detach()
+		if partial, ok := errors.AsType[*partialWrite](err); ok && (receipt == nil || receipt.Wait()) {
+			b.storedIn = partial.stored
+		}
 		channels, receipt, err = t.admitAndStore(b, delay)
 	}
 	if err != nil {
@@ -161,6 +164,12 @@ func (t *Topic) beginPublish(b *Batch) ([]*Channel, error) {
 	if t.followsBacklogLocked(b.count) {
 		return nil, nil
 	}
+	if b.storedIn != nil {
+		lacking := slices.DeleteFunc(slices.Clone(t.destinations), func(c *Channel) bool { return slices.Contains(b.storedIn, c) })
+		if len(lacking) > 0 { // otherwise the channel that failed was deleted, and a duplicate is the simplest result
+			return lacking, nil
+		}
+	}
 	return t.destinations, nil
 }
 
@@ -220,8 +229,26 @@ func (t *Topic) fanOut(channels []*Channel, batch []chunk, place placement) (kep
 	t.env.forEachChannel(channels, batch, func(i int, c *Channel) {
 		keeps[i], errs[i] = c.putNew(cloneForChannel(batch), place)
 	})
-	return slices.Contains(keeps, true), errors.Join(errs...)
+	if err := errors.Join(errs...); err != nil {
+		partial := &partialWrite{err: err}
+		for i, c := range channels {
+			if errs[i] == nil {
+				partial.stored = append(partial.stored, c)
+			}
+		}
+		return true, partial
+	}
+	return slices.Contains(keeps, true), nil
 }
+
+// A partialWrite is the error of a publish that some channels may have stored.
+type partialWrite struct {
+	err    error
+	stored []*Channel
+}
+
+func (e *partialWrite) Error() string { return e.err.Error() }
+func (e *partialWrite) Unwrap() error { return e.err }
 
 // forEachChannel calls put for each of the channels that receive the batch, and waits for all calls. A deferred
 // message may replace the deadline file of each channel, and with a message log these steps then share their commits.

@@ -24,6 +24,8 @@ type Batch struct {
 	count  int
 	size   int64     // total bytes of the bodies
 	pooled []*[]byte // see newBuffer
+
+	storedIn []*Channel // those that have stored the messages in a failed first attempt
 }
 
 // Len returns the number of messages.

@@ -435,6 +435,30 @@ func TestRetentionEndsInsteadOfRefusingAPublish(t *testing.T) {
 	})
 }
 
+func TestPublishThatEndsARetentionReachesEachChannelOnce(t *testing.T) {
+	for free := int64(100_000); free <= 800_000; free += 50_000 { // some suffice for only one channel
+		simulateSubtest(t, fmt.Sprint(free), func(t *testing.T) {
+			r, topic := newRetainingDisk(t)
+			publishAndEmpty(t, topic, 20)
+			queueOf(t, r.Broker, "other", "a")
+			queueOf(t, r.Broker, "other", "b")
+			time.Sleep(5 * time.Second)
+			r.disk.Fill(free)
+			time.Sleep(2 * time.Second)
+
+			other := r.FindTopic("other")
+			for range 4 {
+				if err := other.Publish([][]byte{make([]byte, 100_000)}, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if a, b := other.FindChannel("a").unfinished(), other.FindChannel("b").unfinished(); a != 4 || b != 4 {
+				t.Errorf("the channels have %d and %d of 4 messages", a, b)
+			}
+		})
+	}
+}
+
 func TestOnlyALargeRetentionYieldsToTheOthers(t *testing.T) {
 	var all retentions
 	small, large := new(retention), new(retention)
