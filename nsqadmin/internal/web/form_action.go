@@ -363,7 +363,7 @@ func (r *report) succeeded(text string) *page {
 }
 
 func (r *report) page(text string) *page {
-	pg := &page{Template: "outcome", Title: text, Frozen: true, Data: r}
+	pg := &page{Template: "outcome", Frozen: true, Data: r}
 	if r.Unknown > 0 {
 		r.Text = strings.TrimSpace(r.Text + " Targets marked unknown did not confirm the action, but it may still take effect. " +
 			"Check their state before you retry.")
@@ -379,6 +379,7 @@ func (r *report) page(text string) *page {
 	} else {
 		r.Title = "Partially failed: " + strings.ToLower(text[:1]) + text[1:]
 	}
+	pg.Title = r.Title
 	return pg
 }
 
