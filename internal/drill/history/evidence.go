@@ -70,6 +70,7 @@ type session struct {
 	end      *Op           // Disconnect, Vanish or Lost; nil: it stayed open
 	late     bool          // the last answer came after an upstream nsqd's deadline
 	waited   time.Duration // longest wait of an unanswered command; 0: there was none
+	timedOut *Op           // a call without a response by an upstream nsqd's deadline; nil: there was none
 
 	uncommitted []*Op         // the PENDING registrations since the last one with OK
 	rejected    time.Duration // see rejectedFrom
@@ -397,6 +398,9 @@ func (e *evidence) readSession(op *Op, topicOf func(string) *topic) {
 		s.late = op.Return-op.Call >= deadline
 	case op.Outcome == Unknown:
 		s.waited = max(s.waited, op.Return-op.Call)
+		if op.Return-op.Call >= deadline {
+			s.timedOut = op
+		}
 	}
 }
 

@@ -259,7 +259,7 @@ func (f *Fault) concerns(s *session) bool {
 // end returns the interval from the earliest time at which s may have ended to the time by
 // which it must have ended.
 func (e *evidence) end(s *session) interval {
-	over := interval{never, never}
+	over := interval{e.mistakenExit(s), never}
 	grace := e.run.Header.Grace
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
