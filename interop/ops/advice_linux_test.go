@@ -67,7 +67,7 @@ func TestAdvice(t *testing.T) {
 var untestedAdvice = map[string]string{
 	"Check whether the primary is running. If it runs in another cluster, as when you test a backup, it needs no failover. Otherwise start it, or run `nsqctl nsqd failover` with its address if it is permanently lost.": "faults.TestBackupInATestClusterLeavesProductionAlone and faults.TestReplicationStatusOfAStrandedCopy cover both cases",
 
-	"Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic. The limit in the client (MaxAttempts, max_tries) must not be lower. If these messages did succeed at their last attempt, run `nsqctl policy update --loss-limit=100`.": "TestAlerts follows it",
+	"Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic. The limit in the client (MaxAttempts, max_tries) must not be lower. If these messages did succeed at their last attempt, run `nsqctl policy update --loss-limit=100 --channel=c t --lookupd-http-address=n1:4161`.": "TestAlerts follows it",
 
 	"Check the consumers' logs for the cause. After the fix, return the messages with `nsqctl redrive`. A redrive requires an address within nsqd's --allow-config-from-cidr and, with --auth-file, the role admin.": "TestProcedures follows it",
 	"Raise the max-in-flight setting of each consumer to at least the number of nsqds. The default of go-nsq and pynsq is 1.":                                                                                        "TestProcedures follows it",

@@ -102,7 +102,7 @@ func adviceOnNames(o *harness.Operator, which string) {
 	harness.MustSend(o.T, "DELETE", o.Admin, "/api/topics/orders/audit", "")
 	o.AwaitHealthy()
 
-	const register = "Check /readyz on those nsqds, which reports a broken connection to the nsqlookupds. If they are ready, restart them one at a time to register the topic again. To remove it and its messages, stop its publishers and run `nsqctl topic delete`."
+	const register = "Check /readyz on those nsqds, which reports a broken connection to the nsqlookupds. If they are ready, restart them one at a time to register the topic again. To remove it and its messages, stop its publishers and run `nsqctl topic delete` with its name."
 	unlisted := "Topic orders is on nsqd " + d.HTTP + ", but the registry does not list it there."
 	harness.MustSend(o.T, "POST", l.HTTP, "/topic/delete?topic=orders", "")
 	o.AwaitProblem(unlisted, register)

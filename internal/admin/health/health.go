@@ -52,6 +52,8 @@ type Problem struct {
 	member string // ID of the only member that a problem of the cluster concerns; see plannedKeys
 	reason string // of refused publishes
 
+	groupDo string // replaces Do in a Group, if Do names the subject
+
 	diskFull bool // little-disk: no space is left
 }
 

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 
 	"nsqraft/internal/admin/format"
@@ -66,13 +67,13 @@ func Grouped(problems []Problem) []Group {
 
 	of := make(map[kind][]Problem)
 	for _, p := range problems {
-		k := kind{p.Kind, p.Severity, p.Do}
+		k := kind{p.Kind, p.Severity, cmp.Or(p.groupDo, p.Do)}
 		of[k] = append(of[k], p)
 	}
 
 	var groups []Group
 	for _, p := range problems {
-		k := kind{p.Kind, p.Severity, p.Do}
+		k := kind{p.Kind, p.Severity, cmp.Or(p.groupDo, p.Do)}
 		list := of[k]
 		switch {
 		case list == nil: // already added as a group
@@ -95,7 +96,7 @@ type Group struct {
 func together(list []Problem) Group {
 	first := list[0]
 	g := Group{Members: list, Problem: Problem{
-		Kind: first.Kind, Severity: first.Severity, Do: first.Do, Command: first.Command,
+		Kind: first.Kind, Severity: first.Severity, Do: cmp.Or(first.groupDo, first.Do), Command: first.Command,
 		Since: first.Since, Older: first.Older,
 	}}
 	var names []string

@@ -30,3 +30,13 @@ func TestGroupDistinguishesFullDisksFromNearlyFullOnes(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceThatNamesItsSubjectIsGrouped(t *testing.T) {
+	var problems []Problem
+	for _, topic := range []string{"a", "b", "c", "d"} {
+		problems = append(problems, Problem{Kind: KindConsumersFail, Topic: topic, Do: "update " + topic, groupDo: "update TOPIC"})
+	}
+	if groups := Grouped(problems); len(groups) != 1 || groups[0].Do != "update TOPIC" {
+		t.Errorf("groups %+v, want one with the advice for any topic", groups)
+	}
+}

@@ -283,7 +283,10 @@ func (e *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		if d.Discarding() {
 			p.Why = s.loss(c)
 			p.Size += int64(s.result.Lost())
-			p.Do += " If these messages did succeed at their last attempt, run `nsqctl policy update --loss-limit=100`."
+			const accept = "policy update --loss-limit=100"
+			p.Do += " If these messages did succeed at their last attempt, run "
+			p.groupDo = p.Do + "`nsqctl " + accept + " --channel=CHANNEL TOPIC`."
+			p.Do += "`" + e.nsqctl(accept+channelFlag(c.Name), c.Topic) + "`."
 			return word
 		}
 		if d.LatestRequeues > 0 && d.ReadyConsumers == 0 && d.Consumers > 0 {

@@ -17,7 +17,7 @@ const (
 		"Otherwise, start its consumer."
 	registerAgain = "Check /readyz on those nsqds, which reports a broken connection to the nsqlookupds. " +
 		"If they are ready, restart them one at a time to register the topic again. " +
-		"To remove it and its messages, stop its publishers and run `nsqctl topic delete`."
+		"To remove it and its messages, stop its publishers and run `nsqctl topic delete` with its name."
 )
 
 // RegistryOnly describes the consequence of c, a channel that no nsqd has, and how long it stays.
