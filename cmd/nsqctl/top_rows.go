@@ -25,8 +25,8 @@ type topRow struct {
 	Remote   string   `json:"remote_address,omitempty"`
 	State    string   `json:"state"`
 	Depth    int64    `json:"depth"` // for a topic or nsqd, includes its channels
-	InRate   *float64 `json:"published_per_second"`
-	OutRate  *float64 `json:"finished_per_second"` // both rates are null if unknown
+	InRate   *float64 `json:"published_per_second" csv:"13"`
+	OutRate  *float64 `json:"finished_per_second" csv:"13"` // both rates are null if unknown
 	InFlight int64    `json:"in_flight_count"`
 	Deferred int64    `json:"deferred_count"`
 	Requeued int64    `json:"requeue_count"`
@@ -36,7 +36,7 @@ type topRow struct {
 	Clients  int64    `json:"client_count"`
 	Count    int      `json:"count"` // channels of a topic, topics of an nsqd
 
-	Oldest *float64 `json:"oldest_in_flight_seconds"` // of a consumer; null if unknown
+	Oldest *float64 `json:"oldest_in_flight_seconds" csv:"13"` // of a consumer; null if unknown
 }
 
 func (r *topRow) flow(f flow) {
@@ -63,7 +63,7 @@ var listings = []listing{
 		"REQUEUED", "TIMED OUT", "CLIENTS", "STATE"), topChannels},
 	{"nsqds", topColumns("NSQD", "DEPTH", "PUB/S", "FIN/S", "IN FLIGHT", "TOPICS", "CLIENTS", "STATE"), topNSQDs},
 	{"clients", withMinor(topColumns("TOPIC", "CHANNEL", "CLIENT", "REMOTE", "NSQD", "OLDEST", "FIN/S", "IN FLIGHT", "RDY", "FINISHED",
-		"REQUEUED"), "TOPIC", "NSQD", "IN FLIGHT", "RDY", "FINISHED", "REQUEUED"), topClients},
+		"REQUEUED"), "TOPIC", "NSQD", "RDY", "FINISHED", "REQUEUED"), topClients},
 }
 
 // topColumns returns the named columns.

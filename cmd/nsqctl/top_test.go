@@ -282,7 +282,7 @@ func TestSlowConsumerIsVisibleAt80Columns(t *testing.T) {
 
 	for text, want := range map[string]string{
 		described.String(): `(?s)OLDEST +FIN/S.*fast .* 12ms +48\.5.*old .* - +-.*x2k4q .* 49s +0\.5.*do not report OLDEST and FIN/S`,
-		s.View().Content:   `(?s)OLDESTv +FIN/S.*x2k4q .* 49s +0\.5.*fast .* 12ms +48\.5.*old .* - +-`,
+		s.View().Content:   `(?s)OLDESTv +FIN/S +IN FLIGHT.*x2k4q .* 49s +0\.5 +25.*fast .* 12ms +48\.5.*old .* - +-`,
 	} {
 		if !regexp.MustCompile(want).MatchString(text) || regexp.MustCompile(`.{81}`).MatchString(text) {
 			t.Errorf("got\n%s\nwant at most 80 columns that match %s", text, want)

@@ -110,6 +110,7 @@ func block(n *yaml.Node) {
 //
 // Released columns keep their positions. A new field of an embedded struct would move them, so it needs a
 // tag such as csv:"7", with the minor version that adds it. Such fields come last, ordered by that number.
+// A pointer to a scalar is a column only if it has such a tag. Its cell is empty if it is nil.
 func writeCSV(w io.Writer, rows any) error {
 	v := reflect.ValueOf(rows)
 	if v.Kind() != reflect.Slice {
@@ -145,6 +146,10 @@ func csvFields(t reflect.Type) []reflect.StructField {
 		}
 		switch f.Type.Kind() {
 		case reflect.String, reflect.Bool, reflect.Float64, reflect.Int, reflect.Int32, reflect.Int64, reflect.Uint64:
+		case reflect.Pointer:
+			if f.Tag.Get("csv") == "" {
+				continue
+			}
 		case reflect.Slice:
 			if f.Type.Elem().Kind() != reflect.String {
 				continue
@@ -168,6 +173,11 @@ func csvFields(t reflect.Type) []reflect.StructField {
 // csvCell formats a field of csvFields. Text never becomes a spreadsheet formula.
 func csvCell(v reflect.Value) string {
 	switch v.Kind() {
+	case reflect.Pointer:
+		if v.IsNil() {
+			return ""
+		}
+		return csvCell(v.Elem())
 	case reflect.Slice:
 		return format.CSVText(strings.Join(v.Interface().([]string), " "))
 	case reflect.String:
