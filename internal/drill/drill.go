@@ -393,7 +393,8 @@ func warmUpWorkload(inj *injector, inUse bool) error {
 	}
 	inj.hold(liveWarmUp)
 	if err := inj.rec.CheckBaseline(); err != nil && !inj.stopped() {
-		return fmt.Errorf("%w:\n%w\nrun nsqdrill on an idle host, or lower --sessions and --messages", errWorkloadFails, err)
+		return fmt.Errorf("%w:\n%w\ncheck these daemons and the network path to them; "+
+			"if the calls time out, run nsqdrill on an idle host, or lower --sessions and --messages", errWorkloadFails, err)
 	}
 	return nil
 }

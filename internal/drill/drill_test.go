@@ -369,6 +369,7 @@ func TestFailingWorkloadPreventsAllFaultsOnALiveCluster(t *testing.T) {
 	}{
 		{"connections fail", calls(history.Connect, "n1", 73, 181), true, `connect at n1: 181 of 254 calls failed, the first with "timeout"`},
 		{"one nsqd fails", append(calls(history.Publish, "nsqd1", 900, 0), calls(history.Publish, "nsqd2", 0, 9)...), true, "publish at nsqd2"},
+		{"advice", calls(history.Connect, "n1", 0, 9), true, "check these daemons and the network path"},
 		{"one kind fails", append(calls(history.Lookup, "n1", 900, 0), calls(history.Register, "n1", 8, 1)...), true, "register at n1"},
 		{"a tenth fails", calls(history.Lookup, "n1", 90, 10), true, ""},
 		{"sessions end unobserved", calls(history.Disconnect, "n1", 0, 9), true, ""},

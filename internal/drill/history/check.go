@@ -264,7 +264,7 @@ func checkRecord(e *evidence) []*finding {
 			busy := e.starvedRecovery(f)
 			healed.exceed(busy != nil, busy,
 				"no recovery: fault %d, %s of %s, ended at %s, but the cluster did not become healthy again: %s",
-				f.ID, f.Kind, f.Target, seconds(f.End), f.Note)
+				f.ID, f.Kind, f.Target, seconds(f.End), f.DisplayNote())
 		}
 	}
 	for _, f := range []*finding{effective, healed} {

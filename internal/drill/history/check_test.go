@@ -474,7 +474,7 @@ func TestSmallHistories(t *testing.T) {
 				failed[genericID(c.ID)] = true
 			}
 			// "Busy machines" in docs/operations/fault-injection.md: a saturated machine explains a recovery that timed out.
-			timedOut := tt.id == "faults/healed" && strings.Contains(text, NotWell)
+			timedOut := tt.id == "faults/healed" && strings.Contains(text, ": unhealthy 1m0s")
 			if c.Status == Violated && !timedOut && claims(starvedThroughout(tt.run.done()))[tt.id].Status != Violated {
 				t.Errorf("a busy machine excuses the violation of %s", tt.id)
 			}

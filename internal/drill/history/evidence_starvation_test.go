@@ -72,7 +72,7 @@ func starvationHistories() []smallHistory {
 		{"lookup fails at once on a saturated machine", quietRun().contended(0, 20_000, 90, 90).op(9_000, 9_001, lookup), "available/lookups", Inconclusive, busy},
 		{"lookup fails at once while a daemon saturates the machine", quietRun().contended(0, 20_000, 100, 50).op(9_000, 9_001, lookup), "available/lookups", Missed, ""},
 		{"no recovery on a saturated machine", unrecovered().contended(0, 100_000, 100, 80), "faults/healed", Inconclusive, busy},
-		{"no recovery on a machine that is only busy", unrecovered().contended(0, 100_000, 70, 70), "faults/healed", Violated, "no recovery"},
+		{"no recovery on a machine that is only busy", unrecovered().contended(0, 100_000, 70, 70), "faults/healed", Violated, "unhealthy 1m0s after the fault ended"},
 		{"no recovery while a daemon saturates the machine", unrecovered().contended(0, 100_000, 100, 50), "faults/healed", Violated, "no recovery"},
 		{"no recovery after the saturation", unrecovered().contended(0, 3_000, 100, 100), "faults/healed", Violated, "no recovery"},
 		{"late probe while starved", probed, "available/discovery", Inconclusive, busy},

@@ -114,6 +114,14 @@ type Contention struct {
 // the fault and it did not. The prefix is stored in histories and must not change.
 const NotWell = "not well "
 
+// DisplayNote returns f.Note in the wording of verdicts and reports.
+func (f *Fault) DisplayNote() string {
+	if rest, ok := strings.CutPrefix(f.Note, NotWell); ok {
+		return "unhealthy " + rest
+	}
+	return f.Note
+}
+
 // ConsistentLookupTerm marks a violation whose excerpt in the report shows consistent lookups.
 const ConsistentLookupTerm = "consistent lookup"
 

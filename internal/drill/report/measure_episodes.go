@@ -47,7 +47,7 @@ func (e *episodeEffects) episode(fig history.Figure) Episode {
 			ep.OldLeader = f.OldLeader
 		}
 		ep.Verified = ep.Verified && f.Verified
-		ep.Note = cmp.Or(ep.Note, f.Note)
+		ep.Note = cmp.Or(ep.Note, f.DisplayNote())
 		ep.NewLeaderName = cmp.Or(f.NewLeader, ep.NewLeaderName)
 		ended = max(ended, f.End)
 		lasted.to = max(lasted.to, f.Healed)
