@@ -18,7 +18,8 @@ MAINTAINER=${MAINTAINER:-nsqraft developers <maintainers@nsqraft.invalid>}
 export VERSION SOURCE_DATE_EPOCH MAINTAINER
 rm -f "$out"/nsqraft-"$VERSION"-* "$out/SHA256SUMS" # left by another commit or an interrupted run
 work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
+# SHA256SUMS is written last. Without it, a step has failed and may have left an incomplete file.
+trap 'rm -rf "$work"; [[ -e $out/SHA256SUMS ]] || rm -f "$out"/nsqraft-"$VERSION"-*' EXIT
 
 # The files that Debian policy requires in /usr/share/doc/nsqraft.
 export DEBIAN=$work/debian

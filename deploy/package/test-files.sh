@@ -86,5 +86,5 @@ END
 chmod +x "$work/killing"/*
 status=0
 PATH=$work/killing:$PATH deploy/package/package.sh "$work/killed" "linux/$(go env GOARCH)" >/dev/null 2>&1 || status=$?
-[[ $status == 137 && ! -e $work/killed/SHA256SUMS ]] || die "package.sh exits with $status or writes SHA256SUMS after nfpm is killed"
+[[ $status == 137 && -z $(ls -A "$work/killed") ]] || die "package.sh exits with $status or leaves files after nfpm is killed"
 say "ok: package.sh fails if nfpm is killed"
