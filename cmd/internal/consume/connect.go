@@ -28,7 +28,7 @@ func (c *Consumer) watch(ctx context.Context) {
 		c.list(ctx, addrs)
 	}
 	failed := func(err error) { c.opts.log.Printf("ERROR: topic %s: nsqlookupd: %v", c.topic, err) }
-	c.opts.Client().WatchProducers(ctx, c.opts.Lookupds, c.topic, c.opts.Config.LookupdPollInterval, changed, failed)
+	c.opts.Client().WatchProducers(ctx, c.opts.Lookupds, c.topic, c.channel, c.opts.Config.LookupdPollInterval, changed, failed)
 }
 
 // list sets the nsqds to which the consumer reconnects. Existing connections to other nsqds

@@ -33,11 +33,12 @@ var ErrNoMore = errors.New("the handler accepts no more messages")
 // A Consumer consumes one channel of one topic from all its nsqds.
 type Consumer struct {
 	// Read-only after Start.
-	opts   *Options
-	topic  string
-	nsq    *nsq.Consumer
-	cancel context.CancelFunc
-	pause  time.Duration // initial reconnect delay; see listedPause
+	opts    *Options
+	topic   string
+	channel string
+	nsq     *nsq.Consumer
+	cancel  context.CancelFunc
+	pause   time.Duration // initial reconnect delay; see listedPause
 
 	losses  losses
 	keeping sync.WaitGroup // watch and keep
@@ -66,7 +67,7 @@ func (o *Options) Start(topic, channel string, handler nsq.Handler, concurrency 
 
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &Consumer{
-		opts: o, topic: topic, nsq: consumer, cancel: cancel, pause: listedPause,
+		opts: o, topic: topic, channel: channel, nsq: consumer, cancel: cancel, pause: listedPause,
 		maxInFlight: config.MaxInFlight, listed: make(map[string]context.CancelFunc),
 	}
 	c.losses.init()

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 )
 
@@ -33,17 +34,22 @@ const (
 
 // WatchProducers calls changed with the nsqds that have topic, initially and after each change,
 // until ctx is done. Changes are seen immediately if an nsqlookupd supports blocking queries
-// (X-Nsq-Index). Otherwise it is polled every interval; 0 means one minute.
+// (X-Nsq-Index). Otherwise it is polled every interval; 0 means one minute. channel is the one that the
+// caller will consume.
 //
 // While an nsqlookupd fails, its earlier response is ignored and the others are used. While all fail,
 // changed is not called; failed, if not nil, is called with a backoff that grows to interval. The two
 // callbacks never run concurrently.
 func (c *Client) WatchProducers(
-	ctx context.Context, lookupds []string, topic string, interval time.Duration, changed func([]*Producer), failed func(error),
+	ctx context.Context, lookupds []string, topic, channel string, interval time.Duration, changed func([]*Producer), failed func(error),
 ) {
 	w := &watch[[]*Producer]{merge: mergeProducers, same: sameProducers, changed: changed, failed: failed}
 	w.ask = func(ctx context.Context, address string, wait wait) ([]*Producer, http.Header, error) {
-		return c.producersOf(ctx, address, url.Values{"topic": {topic}}, wait)
+		query := url.Values{"topic": {topic}}
+		if wire.Ephemeral(channel) { // it would not receive retained messages
+			query.Set("inspect", "true")
+		}
+		return c.producersOf(ctx, address, query, wait)
 	}
 	w.run(ctx, lookupds, interval)
 }

@@ -35,7 +35,7 @@ func watchHosts(t *testing.T, c *Client, interval time.Duration, lookupds ...str
 			slices.Sort(names)
 			hosts <- names
 		}
-		c.WatchProducers(ctx, lookupds, "t", interval, changed, func(err error) { failed <- err })
+		c.WatchProducers(ctx, lookupds, "t", "c", interval, changed, func(err error) { failed <- err })
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -157,7 +157,7 @@ func TestWatchReportsNewProducersImmediately(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			newClient(t).WatchProducers(ctx, []string{l.HTTP}, "t", time.Hour, func(p []*Producer) { seen <- p }, nil)
+			newClient(t).WatchProducers(ctx, []string{l.HTTP}, "t", "c", time.Hour, func(p []*Producer) { seen <- p }, nil)
 		}()
 		defer func() {
 			cancel()

@@ -68,7 +68,7 @@ func (d *drainer) idle() bool {
 		t.mu.Lock()
 		feeding := t.pumping && t.mayLendLocked()
 		for _, c := range t.channels {
-			feeding = feeding || c.backfilling
+			feeding = feeding || (c.backfilling && !t.paused)
 		}
 		t.mu.Unlock()
 		for _, c := range t.sorted() {

@@ -158,6 +158,10 @@ func (p *importPart) write() error {
 func (p *importPart) passRetained() error {
 	t, r := p.to.topic, p.to.channel.retention
 	t.mu.Lock()
+	for _, name := range p.batches[0].Deleted {
+		r.deleted[name] = true
+		t.noteUnsaved(name)
+	}
 	lacking := slices.DeleteFunc(byName(t.channels), func(c *Channel) bool {
 		if !p.foreign {
 			return !c.isLate

@@ -22,7 +22,7 @@ const (
 	// channel receives its messages in order. A longer hold would delay the other channels.
 	orderedBackfill = 4 << 20
 	// backfillPoll is the interval at which a backfill checks whether it may continue.
-	backfillPoll = 50 * time.Millisecond
+	backfillPoll = 100 * time.Millisecond
 )
 
 // owesLocked reports whether a channel that has not received the retained messages should get them.
@@ -132,11 +132,15 @@ func (b *backfill) copyAll() error {
 	return b.ctx.Err()
 }
 
-// step copies one batch, or waits briefly while a replica may deliver the same messages. It counts as a move, so that
+// step copies one batch, or waits briefly while the topic is paused or a replica may deliver the same messages.
+// It counts as a move, so that
 // a hand-over and a shutdown wait for it. It returns io.EOF if no batch is left to copy.
 func (b *backfill) step() error {
+	b.topic.mu.Lock()
+	paused := b.topic.paused && b.to.backfilling && !b.to.isDeleted()
+	b.topic.mu.Unlock()
 	b.from.mu.Lock()
-	if !b.from.mayRemoveLocked() {
+	if paused || !b.from.mayRemoveLocked() {
 		b.from.mu.Unlock()
 		ctxtime.Sleep(b.ctx, backfillPoll)
 		return nil

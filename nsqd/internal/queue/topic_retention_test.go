@@ -62,8 +62,11 @@ func (r *replicationRig) restart(change func(*options.Options)) {
 // wantQueued checks the number of unfinished messages in a channel of t, which it creates if necessary.
 func (r *replicationRig) wantQueued(s *testServer, channel string, want int64) {
 	r.t.Helper()
-	_, c := r.queue(s, "t", channel)
-	time.Sleep(time.Second)
+	topic, err := s.Topic("t")
+	r.must(err)
+	c, err := topic.Channel(channel)
+	r.must(err)
+	time.Sleep(2 * time.Second)
 	if got := c.stats(stats.Filter{}, nil); got.Depth+int64(got.InFlightCount+got.DeferredCount) != want {
 		r.t.Errorf("channel %s has %d queued, %d in flight and %d deferred; want %d", channel, got.Depth, got.InFlightCount, got.DeferredCount, want)
 	}
@@ -87,15 +90,22 @@ func TestNewChannelReceivesRetainedMessagesOnlyIfItMayHaveWaited(t *testing.T) {
 		want    int64
 	}
 	cases := map[string]scenario{
-		"at once":                  {func(*replicationRig, *Topic) {}, "b", 100},
-		"as the third":             {func(r *replicationRig, _ *Topic) { r.wantQueued(r.primary, "c", 100) }, "b", 100},
-		"before the end":           {func(*replicationRig, *Topic) { time.Sleep(wire.RetentionPeriod - time.Second) }, "b", 100},
-		"after the end":            {func(*replicationRig, *Topic) { time.Sleep(wire.RetentionPeriod) }, "b", 0},
-		"ephemeral":                {func(*replicationRig, *Topic) {}, "b#ephemeral", 0},
-		"the internal name":        {func(*replicationRig, *Topic) {}, "retained#ephemeral", 0},
-		"created again":            {recreate, "b", 0},
-		"topic emptied":            {func(r *replicationRig, topic *Topic) { r.must(topic.Empty()) }, "b", 0},
-		"topic paused":             {func(r *replicationRig, topic *Topic) { r.must(topic.SetPaused(true)) }, "b", 100},
+		"at once":           {func(*replicationRig, *Topic) {}, "b", 100},
+		"as the third":      {func(r *replicationRig, _ *Topic) { r.wantQueued(r.primary, "c", 100) }, "b", 100},
+		"before the end":    {func(*replicationRig, *Topic) { time.Sleep(wire.RetentionPeriod - time.Second) }, "b", 100},
+		"after the end":     {func(*replicationRig, *Topic) { time.Sleep(wire.RetentionPeriod) }, "b", 0},
+		"ephemeral":         {func(*replicationRig, *Topic) {}, "b#ephemeral", 0},
+		"the internal name": {func(*replicationRig, *Topic) {}, "retained#ephemeral", 0},
+		"created again":     {recreate, "b", 0},
+		"topic emptied":     {func(r *replicationRig, topic *Topic) { r.must(topic.Empty()) }, "b", 0},
+		"topic paused":      {func(r *replicationRig, topic *Topic) { r.must(topic.SetPaused(true)) }, "b", 0},
+		"topic paused for long": {func(r *replicationRig, topic *Topic) {
+			r.must(topic.SetPaused(true))
+			_, err := topic.Channel("b")
+			r.must(err)
+			time.Sleep(2 * wire.RetentionPeriod)
+			r.must(topic.SetPaused(false))
+		}, "b", 100},
 		"first one deleted":        {func(r *replicationRig, topic *Topic) { r.must(topic.DeleteChannel("a")) }, "b", 100},
 		"topic deleted":            {func(r *replicationRig, _ *Topic) { r.must(r.primary.DeleteTopic("t")) }, "b", 0},
 		"restarted":                {func(r *replicationRig, _ *Topic) { r.restart(nil) }, "b", 100},
@@ -264,6 +274,26 @@ func TestRetentionSurvivesAFailover(t *testing.T) {
 			time.Sleep(time.Second)
 			r.failOver(100)
 			return want{0, 0}
+		},
+		"the channel was deleted": func(r *replicationRig) want {
+			topic := r.publishAndFinish(r.primary, 0, 100)
+			r.wantQueued(r.primary, "b", 100)
+			r.must(topic.DeleteChannel("b"))
+			time.Sleep(time.Second)
+			r.failOver(100)
+			return want{0, 0}
+		},
+		"an earlier topic had the channel": func(r *replicationRig) want {
+			r.publishAndFinish(r.primary, 0, 10)
+			r.wantQueued(r.primary, "b", 10)
+			r.must(r.primary.DeleteTopic("t"))
+			resp, err := r.machine.client.Post("http://"+r.lookupd.HTTP+"/topic/delete?topic=t", "", nil)
+			r.must(err)
+			resp.Body.Close()
+			r.publishAndFinish(r.primary, 0, 100)
+			time.Sleep(time.Second)
+			r.failOver(100)
+			return want{0, 100}
 		},
 		"the backfill has not run": func(r *replicationRig) want {
 			topic := r.publishAndFinish(r.primary, 0, 100)

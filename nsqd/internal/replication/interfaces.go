@@ -20,7 +20,9 @@ type Batch struct {
 
 	Origins bool // the frames include the origins of dead letters; see AppendWithOrigin
 
-	Served []string // only in an Import to a RetainedChannel: the channels that have received the messages
+	// Only in an Import to a RetainedChannel: the channels that have received the messages, and those that were deleted
+	// after receiving some.
+	Served, Deleted []string
 }
 
 // RetainedChannel names the queue with the first messages of a topic, which it retains for channels that do not exist

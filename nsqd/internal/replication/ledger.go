@@ -153,18 +153,22 @@ func (a *account) queue(name string) Queue {
 	return Queue{Name: name, Paused: a.flags&flagPaused != 0, Retention: a.flags&flagRetention != 0}
 }
 
-// served returns the channels that have received the messages of queue, if that is a RetainedChannel.
-func (l ledger) served(queue string) (channels []string) {
-	prefix, retained := strings.CutSuffix(queue, ":"+RetainedChannel)
+// recipients returns Batch.Served and Batch.Deleted for a queue.
+func (l ledger) recipients(queue string) (served, deleted []string) {
+	topic, retained := strings.CutSuffix(queue, ":"+RetainedChannel)
 	if !retained {
-		return nil
+		return nil, nil
 	}
 	for name, a := range l {
-		if channel, ok := strings.CutPrefix(name, prefix+":"); ok && a.flags&(flagDeleted|flagRetention) == 0 {
-			channels = append(channels, channel)
+		switch channel, ok := strings.CutPrefix(name, topic+":"); {
+		case !ok:
+		case a.flags&(flagDeleted|flagRetention) == 0:
+			served = append(served, channel)
+		case a.deleted() && !a.finished.Intersect(&l[queue].unfinished).Empty(): // not a channel of an earlier topic
+			deleted = append(deleted, channel)
 		}
 	}
-	return channels
+	return served, deleted
 }
 
 // records yields records of the given kinds that reproduce the ledger, in a fixed order.
