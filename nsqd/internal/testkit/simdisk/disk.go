@@ -94,9 +94,6 @@ func (c *content) truncate(size int64) {
 
 func (c *content) write(b []byte, offset int64) {
 	end := offset + int64(len(b))
-	if end > int64(cap(c.data)) { // append would grow a large file in small steps, and copy it at each
-		c.data = append(make([]byte, 0, max(end, 3*int64(cap(c.data)))), c.data...)
-	}
 	if n := end - int64(len(c.data)); n > 0 {
 		c.data = append(c.data, make([]byte, n)...)
 	}
