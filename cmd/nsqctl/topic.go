@@ -318,6 +318,11 @@ func (p *program) topicPage(ctx context.Context, name string) (*render.Page, err
 			t.Name, value.Condition, format.Integer(t.Depth), format.Integer(t.MessageCount), format.CompactSize(t.MessageBytes))
 		writeRegistryPause(out, v, t.PausedInRegistry, t.Paused)
 		writeAppliedPolicy(out, t.Policy)
+		for _, on := range t.Nodes {
+			if r := on.Stats.Retention; r != nil && r.Active && !on.Node.Stale() {
+				out.Line(render.Faint, "nsqd %s retains %s for consumers that have not connected yet", on.Node.Address, format.Count(r.Messages, "message"))
+			}
+		}
 		if t.Inactive() {
 			out.Line(render.Faint, "no nsqd has this topic: nothing was published to it, or the nsqds that had it are gone")
 		}

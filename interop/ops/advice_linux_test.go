@@ -118,6 +118,8 @@ var untestedAdvice = map[string]string{
 	"The publishers keep using an nsqd whose queue is full, for example through a proxy. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.": "TestAlerts raises it, and TestOperatorSituations follows it",
 	"If consumers can reach it, nothing is wrong: run this check from their host or from the nsqd's network. Otherwise, correct its --broadcast-address.":                                          "it needs an nsqd behind a host's loopback interface; the situations of package health cover it",
 
+	"The nsqd's log has the reason. If a channel needs the messages that it missed, publish them again.": "the problem is reported for ten minutes",
+
 	"Wait until the replica has caught up, and do not stop either nsqd until then. If the lag does not shrink, check the log of the primary.": "the advice is to wait; the situations of package health cover it",
 
 	"Check that it uses the same --data-path as before. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`.": "the scenario on absent nsqds follows these steps for an nsqd that does not sync",

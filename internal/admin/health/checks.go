@@ -81,6 +81,7 @@ var checks = []struct {
 		KindNSQDGone, KindNoCopies, KindOneCopy, KindReplicaNotReplicated, KindReplicationUntrusted, KindCopiesLeft,
 		KindFailoverUnfinished, KindDiskFailed, KindClones, KindMessagesLost, KindMessagesMissing, KindMessagesDamaged,
 		KindBadFiles, KindNSQDCrashed, KindPolicyRemovals, KindChannelExpiring, KindNSQDAwaited, KindReplicaRefused,
+		KindRetentionAborted,
 	}, (*evaluation).durabilityBasis, nil},
 	{"resources", "Resources", []Kind{
 		KindLittleDisk, KindDiskFills, KindNoRoom, KindNSQDFull, KindCertificate, KindClientCertificate,

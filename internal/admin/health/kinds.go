@@ -21,6 +21,7 @@ const (
 	KindChannelElsewhere   Kind = "channel-elsewhere"
 	KindConsumersElsewhere Kind = "consumers-elsewhere"
 	KindNoChannel          Kind = "no-channel"
+	KindRetentionAborted   Kind = "retention-aborted"
 )
 
 // The problems of paused topics and channels.

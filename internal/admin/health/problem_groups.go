@@ -11,6 +11,7 @@ import (
 // kinds are never grouped.
 var groupSummaries = map[Kind]string{
 	KindNoChannel:            "topics have messages and no channel",
+	KindRetentionAborted:     "retentions of new topics have ended early",
 	KindNoRoom:               "topics lack the disk space to copy their messages to their channels",
 	KindNoConsumer:           "channels have messages and no consumer",
 	KindConsumersCrash:       "channels have consumers that keep disconnecting",

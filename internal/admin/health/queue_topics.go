@@ -30,6 +30,7 @@ func (e *evaluation) topics() {
 		e.verdict.Topics[i] = e.topic(t)
 		e.registryPauses(t)
 		e.registryOnly(t)
+		e.abortedRetentions(t)
 	}
 	e.checker.histories = e.histories
 }
@@ -134,6 +135,23 @@ func (e *evaluation) topic(t *clusterinfo.Topic) Topic {
 		}
 	}
 	return out
+}
+
+// abortedRetentions reports the nsqds that have recently ended the retention of t's first messages early.
+func (e *evaluation) abortedRetentions(t *clusterinfo.Topic) {
+	for _, on := range t.Nodes {
+		r, n := on.Stats.Retention, on.Node
+		if r == nil || r.Aborted == 0 {
+			continue
+		}
+		at := n.StatsAt.Add(-time.Duration(max(0, n.Clock()-r.Aborted)) * time.Second)
+		if e.view.At.Sub(at) < abortReportedFor {
+			e.add(Problem{Kind: KindRetentionAborted, Severity: Degraded, Topic: t.Name, NSQD: n.Address, Since: at,
+				What: fmt.Sprintf("nsqd %s stopped retaining the first messages of topic %s early.", n.Address, t.Name),
+				Why:  "Consumers that had not connected by then missed those messages.",
+				Do:   "The nsqd's log has the reason. If a channel needs the messages that it missed, publish them again."})
+		}
+	}
 }
 
 // unknown returns the addresses of missing nsqds whose topics and messages are unknown. It omits nsqds

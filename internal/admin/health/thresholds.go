@@ -74,6 +74,8 @@ const (
 	lossReportedFor = 24 * time.Hour
 	// crashReportedFor is how long a single crash is reported.
 	crashReportedFor = time.Hour
+	// abortReportedFor is how long the early end of a topic's retention is reported.
+	abortReportedFor = 10 * time.Minute
 	// policyGrace is how long an nsqd may take to apply a change of the policies. It normally takes less
 	// than a second.
 	policyGrace = 5 * time.Second

@@ -43,8 +43,16 @@ func sizeOf(d *simdisk.Disk, prefix string) (total int64) {
 	return total
 }
 
-// dataSafety returns the result of that check of nsqctl status.
+// dataSafety returns the result of that check of nsqctl status. It first clears the aborted retentions in v: each
+// degrades the check for ten minutes, which would hide a wrong verdict about the stored messages.
 func dataSafety(v *clusterinfo.View) health.Check {
+	for _, t := range v.Topics {
+		for _, on := range t.Nodes {
+			if r := on.Stats.Retention; r != nil {
+				r.Aborted = 0
+			}
+		}
+	}
 	checks := new(health.Checker).Check(v).Checks
 	return checks[slices.IndexFunc(checks, func(c health.Check) bool { return c.Name == "durability" })]
 }
