@@ -345,6 +345,7 @@ type storedQueues struct {
 	DeadLettered *storedDeadLetter      `json:"dead_lettered"`
 	DeadLetters  *storedDeadLetterTopic `json:"dead_letters"`
 	Checksums    *storedChecksums
+	Retained     map[string][]string // by channel of the topic orders: the retained messages that it receives
 }
 
 // A storedDeadLetter is a channel whose policy moves a message after one failed attempt.
@@ -381,6 +382,9 @@ func (want *storedQueues) open(t *testing.T, unpack func(*testing.T) string, pol
 	}
 	if want.Subscription != "" {
 		t.Run("subscription", func(t *testing.T) { want.keepSubscription(t, unpack(t)) })
+	}
+	if want.Retained != nil {
+		t.Run("retention", func(t *testing.T) { want.takeRetained(t, unpack(t)) })
 	}
 	t.Run("now", func(t *testing.T) { want.takeAll(t, unpack(t), time.Now().After(want.Due)) })
 	if want.Due.IsZero() {
@@ -456,6 +460,19 @@ func (want *storedQueues) keepSubscription(t *testing.T, data string) {
 	d.MustStop()
 	if text, err := os.ReadFile(filepath.Join(data, "nsqd.dat")); err != nil || !strings.Contains(string(text), want.Subscription) {
 		t.Errorf("nsqd.dat is %s, %v; want it to contain %s", text, err, want.Subscription)
+	}
+}
+
+// takeRetained checks which channels receive the retained messages once their topic is unpaused.
+func (want *storedQueues) takeRetained(t *testing.T, data string) {
+	s := harness.StartNSQDIn(t, "ours", data, want.Flags...)
+	d := &harness.NSQD{Process: s.Process, TCP: s.TCP, HTTP: s.HTTP}
+	for channel := range want.Retained {
+		harness.MustSend(t, "POST", d.HTTP, "/channel/create?topic=orders&channel="+channel, "")
+	}
+	harness.MustSend(t, "POST", d.HTTP, "/topic/unpause?topic=orders", "")
+	for _, channel := range slices.Backward(slices.Sorted(maps.Keys(want.Retained))) { // audit is last, when a backfill would have run
+		storedMessages{Messages: want.Retained[channel]}.take(t, d, "orders", channel, false, want.deliveryTimeout())
 	}
 }
 

@@ -71,7 +71,8 @@ type SavedTopic struct {
 	Retention    *SavedRetention `json:"retention,omitempty"` // nil unless the topic retains its first messages
 }
 
-// A SavedRetention is the state of a topic that retains its first messages.
+// A SavedRetention is the state of a topic that retains its first messages, in format 1. The messages are in the files
+// of the channel replication.RetainedChannel.
 type SavedRetention struct {
 	Backfills []string `json:"backfills,omitempty"` // the channels that may not have received all of them yet
 	Deleted   []string `json:"deleted,omitempty"`   // the channels that were deleted meanwhile, and do not receive them
