@@ -121,7 +121,7 @@ func (s *system) observeRegistry(st *state, topics []string) error {
 		}
 		list("/channels of "+topic, names)
 
-		a, err := harness.Request("GET", addr, "/lookup"+query, "")
+		a, err := harness.Request("GET", addr, "/lookup"+query+"&inspect=true", "") // the observer is no waiting consumer
 		if err != nil {
 			return err
 		}
