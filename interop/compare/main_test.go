@@ -23,6 +23,9 @@
 //   - nsqraft keeps the delay of a message that it writes to disk. A sequence with long delays
 //     therefore has no nsqd restart and the default --mem-queue-size.
 //
+// nsqraft also retains the first messages of a topic that starts while the nsqlookupd is stopped, for its later
+// channels. The check "equal" ends that retention after each operation, and the check "at-least" keeps it.
+//
 // TestLoads covers what the sequences avoid. Each seed selects a message size, a consumer speed, a RDY
 // count and a number of queues. The test compares timeouts, peak memory and disk use on one nsqd:
 //

@@ -40,11 +40,12 @@ type run struct {
 	delay             time.Duration  // the longest so far
 	want              state          // upstream's state after the last operation
 	pausedCopies      map[queue]bool // paused in nsqraft while upstream had no such channel
+	retaining         map[queue]bool // the topics that were created while the nsqlookupd was stopped
 }
 
 // run executes s on new processes, until the check fails.
 func (c comparison) run(s sequence) result {
-	r := &run{comparison: c, pausedCopies: make(map[queue]bool)}
+	r := &run{comparison: c, pausedCopies: make(map[queue]bool), retaining: make(map[queue]bool)}
 	r.executed.Flags = s.Flags
 	dir, err := os.MkdirTemp("", "compare")
 	if err != nil {
@@ -136,7 +137,31 @@ func (r *run) step(o operation) *failure {
 	case got != want && got == succeeded && o.Verb == pauseChannel:
 		r.pausedCopies[o.Queue] = true
 	}
-	return r.settle(o.Queue.Daemon)
+
+	before := r.want
+	if f := r.settle(o.Queue.Daemon); f != nil || r.check.name != equal.name {
+		return f
+	}
+	if err := r.endRetentions(before); err != nil {
+		return &failure{operationFailed, err.Error()}
+	}
+	return nil
+}
+
+// endRetentions empties the topics that nsqraft has created without its nsqlookupd, whenever they have no backlog.
+// Their later channels would otherwise receive older messages. before is upstream's previous state.
+func (r *run) endRetentions(before state) error {
+	for q, qs := range r.want.queues {
+		if _, existed := before.queues[q]; !existed {
+			r.retaining[q] = q.Channel == "" && !ephemeral(q.Topic) && !r.subject.lookupdRuns()
+		}
+		if r.retaining[q] && qs.Depth == 0 {
+			if err := r.subject.daemons[q.Daemon].mustPost(emptyTopic, q); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // bodies returns the messages of an operation. Both systems finish or requeue the messages that
