@@ -131,7 +131,7 @@ func TestSmallHistories(t *testing.T) {
 		s.Faults[0].Began = killedBy
 		return s.see("n2", true, 30, 40, "p1:1")
 	}
-	tests := slices.Concat(overlayHistories(), delayedHistories(), customHistories(), probeHistories(), refusalHistories(), lateChanges(), lostChanges(), laggingHistories(), starvationHistories(), mistakenExitHistories(), []smallHistory{
+	tests := slices.Concat(overlayHistories(), delayedHistories(), customHistories(), probeHistories(), refusalHistories(), lateChanges(), lostChanges(), laggingHistories(), starvationHistories(), mistakenExitHistories(), pausedAnswerHistories(), []smallHistory{
 		// Registry.
 		{"registered and listed", registered(), "registry/no-lost-registration", Holds, ""},
 		{"missing from the final lookup", quietRun().session(Register, 1, 10, 20, Done).see("n2", true, 30, 40, "p1:1").see("n3", true, 100_000, 100_010),

@@ -61,16 +61,17 @@ type topic struct {
 
 // A session is one connection of an nsqd.
 type session struct {
-	id       int64
-	node     string
-	producer string
-	topics   map[string]bool
-	first    time.Duration // start of the first call
-	lastDone time.Duration // start of the last accepted call
-	end      *Op           // Disconnect, Vanish or Lost; nil: it stayed open
-	late     bool          // the last answer came after an upstream nsqd's deadline
-	waited   time.Duration // longest wait of an unanswered command; 0: there was none
-	timedOut *Op           // a call without a response by an upstream nsqd's deadline; nil: there was none
+	id         int64
+	node       string
+	producer   string
+	topics     map[string]bool
+	first      time.Duration // start of the first call
+	lastDone   time.Duration // start of the last accepted call
+	end        *Op           // Disconnect, Vanish or Lost; nil: it stayed open
+	late       bool          // the last answer came after an upstream nsqd's deadline
+	seemedLate bool          // the member may have thought so
+	waited     time.Duration // longest wait of an unanswered command; 0: there was none
+	timedOut   *Op           // a call without a response by an upstream nsqd's deadline; nil: there was none
 
 	uncommitted []*Op         // the PENDING registrations since the last one with OK
 	rejected    time.Duration // see rejectedFrom
@@ -396,6 +397,7 @@ func (e *evidence) readSession(op *Op, topicOf func(string) *topic) {
 	case op.accepted():
 		s.lastDone = max(s.lastDone, op.Call)
 		s.late = op.Return-op.Call >= deadline
+		s.seemedLate = e.pausedWhileAnswering(op)
 	case op.Outcome == Unknown:
 		s.waited = max(s.waited, op.Return-op.Call)
 		if op.Return-op.Call >= deadline {

@@ -1,6 +1,9 @@
 package history
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // exitWatch is how long a member that has seen an nsqd exit ends that nsqd's sessions on failed members.
 // Time without a leader does not count.
@@ -38,4 +41,14 @@ func (f *Fault) orphans(s *session) (span interval, ok bool) {
 		return interval{f.Begin, never}, f.concerns(s)
 	}
 	return f.lasted(), f.hits(s.node) && f.stopsPart() && s.first <= f.lasted().to
+}
+
+// pausedWhileAnswering reports whether a pause may have stopped the member just after it had written its response to op.
+// The member cannot know that the response had left, and so takes it for late. See "Sessions and leases" in
+// lookupd/DESIGN.md.
+func (e *evidence) pausedWhileAnswering(op *Op) bool {
+	const slack = 50 * time.Millisecond // for the member's next instruction, and for the response's transit
+	return slices.ContainsFunc(e.run.Faults, func(f Fault) bool {
+		return f.Kind == "pause" && f.hits(op.Node) && f.Begin-slack <= op.Return && op.Return <= max(f.Begin, f.Began)+slack
+	})
 }

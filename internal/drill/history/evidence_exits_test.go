@@ -52,3 +52,23 @@ func mistakenExitHistories() []smallHistory {
 			omits(slow(killed().op(50, 60, Op{Kind: Register, Node: "n2", Topic: "t", Session: 8, Producer: "p1:1"}), 35_000, ping), 37_000), id, Violated, omitted},
 	}
 }
+
+// pausedAnswerHistories separate a session that a paused member keeps for the grace period from a phantom.
+func pausedAnswerHistories() []smallHistory {
+	const id, overdue = "registry/no-phantom", "after its removal deadline"
+	// The registration returns at the given time. The nsqd leaves during the fault, and is listed until listedAt.
+	run := func(answered int, kind, target string, listedAt int) *script {
+		return quietRun().session(Register, 1, answered-10, answered, Done).fault(kind, target, "x", 20_000, 25_000).
+			session(Disconnect, 1, 22_000, 22_001, Unknown).see("n3", true, listedAt, listedAt+10, "p1:1")
+	}
+	omitted := func(s *script) *script { return s.see("n3", true, 90_000, 90_010) }
+	return []smallHistory{
+		{"listed after an answer just before a pause", omitted(run(19_990, "pause", "n1", 40_000)), id, Holds, ""},
+		{"listed after an answer that arrived in a pause", omitted(run(20_050, "pause", "n1", 40_000)), id, Holds, ""},
+		{"listed beyond the grace period after such an answer", run(19_990, "pause", "n1", 80_000), id, Violated, overdue},
+		{"listed after an answer long before a pause", run(19_000, "pause", "n1", 40_000), id, Violated, overdue},
+		{"listed after an answer late in a pause", run(21_000, "pause", "n1", 40_000), id, Violated, overdue},
+		{"listed after an answer just before another member's pause", run(19_990, "pause", "n2", 40_000), id, Violated, overdue},
+		{"listed after an answer just before a delay", run(19_990, "delay", "n1", 40_000), id, Violated, overdue},
+	}
+}

@@ -277,7 +277,7 @@ func (e *evidence) end(s *session) interval {
 	}
 
 	wait := time.Duration(0)
-	if s.waited > 0 || s.late || s.rejected <= s.end.Return {
+	if s.waited > 0 || s.late || s.seemedLate || s.rejected <= s.end.Return {
 		wait = grace // a member that answered too late or discarded a registration lets the nsqd reconnect
 	}
 	switch s.end.Kind {
