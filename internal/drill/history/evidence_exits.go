@@ -47,8 +47,8 @@ func (f *Fault) orphans(s *session) (span interval, ok bool) {
 // The member cannot know that the response had left, and so takes it for late. See "Sessions and leases" in
 // lookupd/DESIGN.md.
 func (e *evidence) pausedWhileAnswering(op *Op) bool {
-	const slack = 50 * time.Millisecond // for the member's next instruction, and for the response's transit
+	const preempted, transit = 10 * time.Millisecond, 50 * time.Millisecond // of the member, and of the response
 	return slices.ContainsFunc(e.run.Faults, func(f Fault) bool {
-		return f.Kind == "pause" && f.hits(op.Node) && f.Begin-slack <= op.Return && op.Return <= max(f.Begin, f.Began)+slack
+		return f.Kind == "pause" && f.hits(op.Node) && f.Begin-preempted <= op.Return && op.Return <= max(f.Begin, f.Began)+transit
 	})
 }
