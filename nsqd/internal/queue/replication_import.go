@@ -163,8 +163,8 @@ func (p *importPart) passRetained() error {
 		t.noteUnsaved(name)
 	}
 	lacking := slices.DeleteFunc(byName(t.channels), func(c *Channel) bool {
-		if !p.foreign {
-			return !c.isLate
+		if c.awaitsSnapshot || !p.foreign {
+			return c.awaitsSnapshot || !c.isLate
 		}
 		return !r.owesLocked(c) || slices.Contains(p.batches[0].Served, c.name)
 	})

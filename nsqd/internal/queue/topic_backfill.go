@@ -39,7 +39,7 @@ func (t *Topic) beginBackfillLocked(c *Channel) {
 		return
 	}
 
-	c.backfilling = true
+	c.backfilling, c.awaitsSnapshot = true, true
 	t.starting++
 	t.updateDestinationsLocked()
 	if !r.expired { // otherwise the server is stopping, and the next start runs the backfill
@@ -54,7 +54,7 @@ func (c *Channel) endBackfill() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c.backfilling {
-		c.backfilling = false
+		c.backfilling, c.awaitsSnapshot = false, false
 		t.reportQueueLocked(c)
 		t.noteUnsaved(c.name)
 		t.saveSoon(c.name)
@@ -155,6 +155,7 @@ func (b *backfill) step() error {
 
 	b.topic.mu.Lock()
 	cancelled := !b.to.backfilling
+	b.to.awaitsSnapshot = false
 	b.topic.mu.Unlock()
 	if cancelled {
 		return io.EOF

@@ -275,6 +275,18 @@ func TestRetentionSurvivesAFailover(t *testing.T) {
 			r.failOver(100)
 			return want{0, 0}
 		},
+		"a backfill waits on the replica": func(r *replicationRig) want {
+			r.publishAndFinish(r.primary, 0, 100)
+			own := r.publishAndFinish(r.replica, 100, 110)
+			r.must(own.SetPaused(true))
+			time.Sleep(time.Second)
+			r.crash()
+			_, err := own.Channel("b")
+			r.must(err)
+			r.takeOver(100)
+			r.must(own.SetPaused(false))
+			return want{0, 110}
+		},
 		"the channel was deleted": func(r *replicationRig) want {
 			topic := r.publishAndFinish(r.primary, 0, 100)
 			r.wantQueued(r.primary, "b", 100)

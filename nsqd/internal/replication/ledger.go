@@ -153,8 +153,9 @@ func (a *account) queue(name string) Queue {
 	return Queue{Name: name, Paused: a.flags&flagPaused != 0, Retention: a.flags&flagRetention != 0}
 }
 
-// recipients returns Batch.Served and Batch.Deleted for a queue.
-func (l ledger) recipients(queue string) (served, deleted []string) {
+// recipients returns Batch.Served and Batch.Deleted for a queue. complete means that the copy has had all messages of
+// its primary. Otherwise it may know of a finished backfill without having received those messages.
+func (l ledger) recipients(queue string, complete bool) (served, deleted []string) {
 	topic, retained := strings.CutSuffix(queue, ":"+RetainedChannel)
 	if !retained {
 		return nil, nil
@@ -163,7 +164,9 @@ func (l ledger) recipients(queue string) (served, deleted []string) {
 		switch channel, ok := strings.CutPrefix(name, topic+":"); {
 		case !ok:
 		case a.flags&(flagDeleted|flagRetention) == 0:
-			served = append(served, channel)
+			if complete || a.unknown(&l[queue].unfinished).Empty() {
+				served = append(served, channel)
+			}
 		case a.deleted() && !a.finished.Intersect(&l[queue].unfinished).Empty(): // not a channel of an earlier topic
 			deleted = append(deleted, channel)
 		}

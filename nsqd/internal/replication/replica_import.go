@@ -179,7 +179,7 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 	}
 
 	for i, b := range batches {
-		batches[i].Served, batches[i].Deleted = c.store.ledger.recipients(b.Queues[0])
+		batches[i].Served, batches[i].Deleted = c.store.ledger.recipients(b.Queues[0], c.completeness == replicaset.Complete)
 	}
 
 	// The error of Import concerns either the queues that it lists, or all of them.

@@ -2,7 +2,10 @@ package replication
 
 import (
 	"errors"
+	"slices"
 	"testing"
+
+	"nsqraft/nsqd/internal/idset"
 )
 
 // A retentionRecorder records why the retentions were ended.
@@ -55,5 +58,28 @@ func TestRetentionEndsIfTheReplicaCannotHoldIt(t *testing.T) {
 				t.Errorf("the retentions end with %v, want %v", recorder.reason, c.want)
 			}
 		})
+	}
+}
+
+func TestIncompleteCopyTrustsOnlyTheChannelsWhoseMessagesItKnows(t *testing.T) {
+	const retained = "t:" + RetainedChannel
+	keys := []idset.Range{{First: 1, Last: 9}}
+	l := make(ledger)
+	l.account(retained).add(keys)
+	l.account("t:finished").finish(keys)
+	l.account("t:queued").add(keys)
+	l.account("t:unscanned").add([]idset.Range{{First: 1, Last: 8}})
+	l.account("t:backfilling").flags = flagRetention
+	l.account("other:a").add(keys)
+
+	for complete, want := range map[bool][]string{
+		true:  {"finished", "queued", RetainedChannel, "unscanned"},
+		false: {"finished", "queued", RetainedChannel},
+	} {
+		served, _ := l.recipients(retained, complete)
+		slices.Sort(served)
+		if !slices.Equal(served, want) {
+			t.Errorf("complete: %t; served: %q, want %q", complete, served, want)
+		}
 	}
 }

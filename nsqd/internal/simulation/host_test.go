@@ -91,6 +91,8 @@ type process struct {
 
 	parked atomic.Bool // it has parked a message
 
+	backfilled atomic.Pointer[time.Time] // the last step of a backfill; may be nil
+
 	followsStop bool // read-only; see host.stopping
 
 	terminate chan struct{} // SIGTERM; has capacity 1
@@ -203,6 +205,7 @@ func (p *process) run(clients *rand.Rand) {
 		}
 	}
 	err := p.server.Close()
+	p.noteInterruptedBackfill(now)
 	if p.parked.Load() {
 		w.ledger.exemptFromOrder(beforeGap, func(m *message, _ channel) bool { return m.origin == h && m.published.Before(now) })
 	}

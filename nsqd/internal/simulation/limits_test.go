@@ -29,15 +29,16 @@ const (
 	failedCopy   limit = "failed fsync of the copy, and loss of the original"
 
 	// These permit a damaged, repeated or early delivery.
-	tornBody     limit = "torn body"
-	repeated     limit = "repeated by a fault"
-	inFlight     limit = "in flight at a shutdown"
-	lostDeadline limit = "deadline not stored"
-	recentChange limit = "changed just before a crash"
-	uncommitted  limit = "not committed by the file system"
-	outdatedCopy limit = "changed while the replica was not in sync"
-	longStop     limit = "stopped for longer than the failover delay"
-	lostState    limit = "state lost on a full or failing disk"
+	tornBody         limit = "torn body"
+	repeated         limit = "repeated by a fault"
+	inFlight         limit = "in flight at a shutdown"
+	repeatedBackfill limit = "backfill interrupted by a stop"
+	lostDeadline     limit = "deadline not stored"
+	recentChange     limit = "changed just before a crash"
+	uncommitted      limit = "not committed by the file system"
+	outdatedCopy     limit = "changed while the replica was not in sync"
+	longStop         limit = "stopped for longer than the failover delay"
+	lostState        limit = "state lost on a full or failing disk"
 
 	// These permit a delivery out of order.
 	alternation limit = "memory and disk take turns"
@@ -71,40 +72,41 @@ const (
 
 // documented has the section of the manual that states each limit.
 var documented = map[limit]struct{ page, heading string }{
-	removed:        {guaranteesPage, "Retention and backpressure"},
-	dropped:        {guaranteesPage, "Message delivery"},
-	inMemory:       {storagePage, "Lost messages"},
-	unflushed:      {storagePage, "Shutdown on a full disk"},
-	unsynced:       {storagePage, "Lost messages"},
-	oneCopy:        {guaranteesPage, "Durability"},
-	releasedCopy:   {"reference/replication.md", "Disk space"},
-	failedCopy:     {storagePage, "Failing or hung disks"},
-	notRetained:    {channelsPage, "Consumers that start before their topic"},
-	tornBody:       {storagePage, "Other effects of a power failure"},
-	repeated:       {guaranteesPage, "Duplicates"},
-	inFlight:       {guaranteesPage, "Duplicates"},
-	lostDeadline:   {guaranteesPage, "Deferred messages"},
-	recentChange:   {guaranteesPage, "Duplicates after a crash"},
-	uncommitted:    {storagePage, "Other effects of a power failure"},
-	outdatedCopy:   {guaranteesPage, "Duplicates after a crash"},
-	lostState:      {guaranteesPage, "Duplicates after a crash"},
-	longStop:       {replicationPage, "Restarts and reboots"},
-	unheardPrimary: {replicationPage, "Failover delays"},
-	unsavedPause:   {storagePage, "Disk reserve"},
-	unremoved:      {storagePage, "Temporary write errors"},
-	badFile:        {storagePage, "Damaged files"},
-	lateRepair:     {storagePage, "Damaged files"},
-	beingRead:      {"reference/http-api.md", "Health and diagnostics"},
-	alternation:    {designPage, "Order"},
-	redelivered:    {designPage, "Order"},
-	deferred:       {designPage, "Order"},
-	beforeGap:      {designPage, "Order"},
-	compacted:      {designPage, "Order"},
-	overtaken:      {designPage, "Order"},
-	relocated:      {designPage, "Order"},
-	unexpired:      {designPage, "Order"},
-	bypassed:       {designPage, "Order"},
-	restored:       {designPage, "Order"},
+	removed:          {guaranteesPage, "Retention and backpressure"},
+	dropped:          {guaranteesPage, "Message delivery"},
+	inMemory:         {storagePage, "Lost messages"},
+	unflushed:        {storagePage, "Shutdown on a full disk"},
+	unsynced:         {storagePage, "Lost messages"},
+	oneCopy:          {guaranteesPage, "Durability"},
+	releasedCopy:     {"reference/replication.md", "Disk space"},
+	failedCopy:       {storagePage, "Failing or hung disks"},
+	notRetained:      {channelsPage, "Consumers that start before their topic"},
+	tornBody:         {storagePage, "Other effects of a power failure"},
+	repeated:         {guaranteesPage, "Duplicates"},
+	inFlight:         {guaranteesPage, "Duplicates"},
+	repeatedBackfill: {guaranteesPage, "Duplicates"},
+	lostDeadline:     {guaranteesPage, "Deferred messages"},
+	recentChange:     {guaranteesPage, "Duplicates after a crash"},
+	uncommitted:      {storagePage, "Other effects of a power failure"},
+	outdatedCopy:     {guaranteesPage, "Duplicates after a crash"},
+	lostState:        {guaranteesPage, "Duplicates after a crash"},
+	longStop:         {replicationPage, "Restarts and reboots"},
+	unheardPrimary:   {replicationPage, "Failover delays"},
+	unsavedPause:     {storagePage, "Disk reserve"},
+	unremoved:        {storagePage, "Temporary write errors"},
+	badFile:          {storagePage, "Damaged files"},
+	lateRepair:       {storagePage, "Damaged files"},
+	beingRead:        {"reference/http-api.md", "Health and diagnostics"},
+	alternation:      {designPage, "Order"},
+	redelivered:      {designPage, "Order"},
+	deferred:         {designPage, "Order"},
+	beforeGap:        {designPage, "Order"},
+	compacted:        {designPage, "Order"},
+	overtaken:        {designPage, "Order"},
+	relocated:        {designPage, "Order"},
+	unexpired:        {designPage, "Order"},
+	bypassed:         {designPage, "Order"},
+	restored:         {designPage, "Order"},
 }
 
 func TestLimitsAreDocumented(t *testing.T) {

@@ -60,6 +60,9 @@ func (p *process) reach(m queue.Mechanism) {
 	if m == queue.Parking {
 		p.parked.Store(true)
 	}
+	if m == queue.Backfill {
+		p.backfilled.Store(new(time.Now()))
+	}
 	if m == queue.Compaction {
 		p.host.compacted.Store(new(time.Now()))
 	}

@@ -67,6 +67,14 @@ func (h *host) noteAbortedRetention() {
 	h.w.ledger.excuse(notRetained, func(m *message, c channel) bool { return c == ordersB && m.retained && m.mayBeOn(h) })
 }
 
+// noteInterruptedBackfill allows duplicates if a stop at the given time may have interrupted a backfill. See repeatedBackfill.
+func (p *process) noteInterruptedBackfill(stopped time.Time) {
+	const step = time.Second // for the replica's receipt and the fsync
+	if last := p.backfilled.Load(); last != nil && stopped.Sub(*last) < step {
+		p.host.w.ledger.fault(fault{scope: func(m *message) bool { return m.mayBeOn(p.host) && m.fates[ordersB] != nil }})()
+	}
+}
+
 // retains reports whether a running nsqd has a retention.
 func (w *world) retains() bool {
 	return slices.ContainsFunc(w.hosts, func(h *host) bool {
