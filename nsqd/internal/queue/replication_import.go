@@ -26,8 +26,9 @@ type importPart struct {
 	backfills bool       // the messages are retained ones, for a channel that lacks them
 	omit      *idset.Set // the messages of the batches that are not added; may be nil
 
-	to  Ref
-	err error // of the first step that failed
+	to    Ref
+	added []chunk // the messages that put has written, with their IDs
+	err   error   // of the first step that failed
 }
 
 // Restore implements replication.Queues.
@@ -142,6 +143,9 @@ func (p *importPart) unpack() (messages []*Message, origins [][]byte) {
 
 // write is put, paced by the replica.
 func (p *importPart) write() error {
+	if p.to.isRetained() {
+		p.noteDeletedChannels()
+	}
 	receipt, err := p.put()
 	if p.foreign { // a restore is paced by its own link
 		receipt.Wait()
@@ -158,29 +162,36 @@ func (p *importPart) write() error {
 func (p *importPart) passRetained() error {
 	t, r := p.to.topic, p.to.channel.retention
 	t.mu.Lock()
-	for _, name := range p.batches[0].Deleted {
-		r.deleted[name] = true
-		t.noteUnsaved(name)
-	}
-	lacking := slices.DeleteFunc(byName(t.channels), func(c *Channel) bool {
-		if c.awaitsSnapshot || !p.foreign {
-			return c.awaitsSnapshot || !c.isLate
-		}
-		return !r.owesLocked(c) || slices.Contains(p.batches[0].Served, c.name)
+	owed := slices.DeleteFunc(byName(t.channels), func(c *Channel) bool {
+		return c.awaitsSnapshot || !r.owesLocked(c) || (!p.foreign && !c.isLate)
 	})
 	t.mu.Unlock()
 
-	for _, c := range lacking {
-		part := importPart{to: c.Ref(), batches: p.batches, foreign: p.foreign, backfills: true}
+	for _, c := range owed {
+		part := importPart{to: c.Ref(), batches: p.batches, foreign: p.foreign, backfills: true, omit: p.batches[0].Served[c.name]}
 		err := part.write()
-		if err == nil {
+		if err == nil && part.added != nil {
 			err = cmp.Or(t.env.metadata.Persist(), part.sync())
 		}
 		if err != nil && !c.isDeleted() {
 			return err
 		}
+		if p.foreign { // the retained messages have other IDs now, which a further failover must not pass on again
+			c.backlog.replication.withdraw(p.added)
+		}
 	}
 	return nil
+}
+
+// noteDeletedChannels keeps imported retained messages from the channels that the other nsqd has deleted.
+func (p *importPart) noteDeletedChannels() {
+	t := p.to.topic
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, name := range p.batches[0].Deleted {
+		p.to.channel.retention.deleted[name] = true
+		t.noteUnsaved(name)
+	}
 }
 
 // put writes the messages to the disk queue. After an error, none of them is queued.
@@ -224,6 +235,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	}
 
 	batch := singles(messages)
+	p.added = batch
 	size := diskSize(batch) + origin.Size(origins)
 	if !env.reserve.Claim(size) {
 		env.reserve.Yield()

@@ -154,7 +154,7 @@ func (b *backfill) step() error {
 	}()
 
 	b.topic.mu.Lock()
-	cancelled := !b.to.backfilling
+	cancelled := !b.to.backfilling || !b.owesLocked(b.to) // a failover can reveal a deletion
 	b.to.awaitsSnapshot = false
 	b.topic.mu.Unlock()
 	if cancelled {

@@ -93,7 +93,7 @@ func TestNewChannelReceivesRetainedMessagesOnlyIfItMayHaveWaited(t *testing.T) {
 		"at once":           {func(*replicationRig, *Topic) {}, "b", 100},
 		"as the third":      {func(r *replicationRig, _ *Topic) { r.wantQueued(r.primary, "c", 100) }, "b", 100},
 		"before the end":    {func(*replicationRig, *Topic) { time.Sleep(wire.RetentionPeriod - time.Second) }, "b", 100},
-		"after the end":     {func(*replicationRig, *Topic) { time.Sleep(wire.RetentionPeriod) }, "b", 0},
+		"after the end":     {func(*replicationRig, *Topic) { time.Sleep(wire.RetentionPeriod + time.Second) }, "b", 0},
 		"ephemeral":         {func(*replicationRig, *Topic) {}, "b#ephemeral", 0},
 		"the internal name": {func(*replicationRig, *Topic) {}, "retained#ephemeral", 0},
 		"created again":     {recreate, "b", 0},

@@ -20,9 +20,10 @@ type Batch struct {
 
 	Origins bool // the frames include the origins of dead letters; see AppendWithOrigin
 
-	// Only in an Import to a RetainedChannel: the channels that have received the messages, and those that were deleted
-	// after receiving some.
-	Served, Deleted []string
+	// Only in an Import to a RetainedChannel: the messages that each channel has received, and the channels that were
+	// deleted after receiving some.
+	Served  map[string]*idset.Set
+	Deleted []string
 }
 
 // RetainedChannel names the queue with the first messages of a topic, which it retains for channels that do not exist

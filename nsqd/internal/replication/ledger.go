@@ -155,20 +155,24 @@ func (a *account) queue(name string) Queue {
 
 // recipients returns Batch.Served and Batch.Deleted for a queue. complete means that the copy has had all messages of
 // its primary. Otherwise it may know of a finished backfill without having received those messages.
-func (l ledger) recipients(queue string, complete bool) (served, deleted []string) {
-	topic, retained := strings.CutSuffix(queue, ":"+RetainedChannel)
-	if !retained {
+func (l ledger) recipients(queue string, complete bool) (served map[string]*idset.Set, deleted []string) {
+	topic, isRetained := strings.CutSuffix(queue, ":"+RetainedChannel)
+	if !isRetained {
 		return nil, nil
 	}
+	retained := l[queue].unfinished.Clone()
+	served = make(map[string]*idset.Set)
 	for name, a := range l {
 		switch channel, ok := strings.CutPrefix(name, topic+":"); {
 		case !ok:
-		case a.flags&(flagDeleted|flagRetention) == 0:
-			if complete || a.unknown(&l[queue].unfinished).Empty() {
-				served = append(served, channel)
+		case a.deleted():
+			if !a.finished.Intersect(retained).Empty() { // otherwise it belonged to an earlier topic
+				deleted = append(deleted, channel)
 			}
-		case a.deleted() && !a.finished.Intersect(&l[queue].unfinished).Empty(): // not a channel of an earlier topic
-			deleted = append(deleted, channel)
+		case complete && a.flags&flagRetention == 0: // the ledger may have forgotten some of its finishes
+			served[channel] = retained
+		default:
+			served[channel] = retained.Without(a.unknown(retained))
 		}
 	}
 	return served, deleted

@@ -2,7 +2,7 @@ package replication
 
 import (
 	"errors"
-	"slices"
+	"maps"
 	"testing"
 
 	"nsqraft/nsqd/internal/idset"
@@ -72,14 +72,15 @@ func TestIncompleteCopyTrustsOnlyTheChannelsWhoseMessagesItKnows(t *testing.T) {
 	l.account("t:backfilling").flags = flagRetention
 	l.account("other:a").add(keys)
 
-	for complete, want := range map[bool][]string{
-		true:  {"finished", "queued", RetainedChannel, "unscanned"},
-		false: {"finished", "queued", RetainedChannel},
-	} {
+	for complete, unscanned := range map[bool]int64{true: 9, false: 8} {
 		served, _ := l.recipients(retained, complete)
-		slices.Sort(served)
-		if !slices.Equal(served, want) {
-			t.Errorf("complete: %t; served: %q, want %q", complete, served, want)
+		got := make(map[string]int64)
+		for channel, keys := range served {
+			got[channel] = keys.Count()
+		}
+		want := map[string]int64{"finished": 9, "queued": 9, RetainedChannel: 9, "unscanned": unscanned, "backfilling": 0}
+		if !maps.Equal(got, want) {
+			t.Errorf("complete: %t; served: %v, want %v", complete, got, want)
 		}
 	}
 }
