@@ -81,6 +81,8 @@ func (f *fault) affects(m *message) bool {
 // mayUndo reports whether the fault can make a message in its scope return after the response.
 func (f *fault) mayUndo(m *message, r response) bool {
 	switch {
+	case len(m.heirs) > 1 && m.origin.w.LateChannel > 0 && m.fates[ordersB] != nil: // see retainedTwice
+		return true
 	case m.failedOver():
 		return !r.at.Before(f.sinceFailedOver)
 	case f.since.IsZero(), f.ended.IsZero(), !f.ended.Before(r.at):
