@@ -60,6 +60,7 @@ func TestChannelPageIdentifiesTheSlowConsumer(t *testing.T) {
 		})
 	}
 	s.traffic("jobs", steady(20))
+	newReader(t, s.base).sees("/topics/jobs/work", "Fin/s") // until nsqadmin has polled the channel, the page has status 503
 	tb := newTab(t, s.base)
 	for _, width := range []int64{phoneWidth, laptopWidth} {
 		tb.width(width)
