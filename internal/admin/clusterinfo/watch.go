@@ -34,8 +34,8 @@ const (
 
 // WatchProducers calls changed with the nsqds that have topic, initially and after each change,
 // until ctx is done. Changes are seen immediately if an nsqlookupd supports blocking queries
-// (X-Nsq-Index). Otherwise it is polled every interval; 0 means one minute. channel is the one that the
-// caller will consume.
+// (X-Nsq-Index). Otherwise it is polled every interval; 0 means one minute. The caller will consume
+// the named channel.
 //
 // While an nsqlookupd fails, its earlier response is ignored and the others are used. While all fail,
 // changed is not called; failed, if not nil, is called with a backoff that grows to interval. The two

@@ -27,7 +27,7 @@ func (l *attemptLimit) requeued(now time.Duration, attempts uint16) {
 	}
 }
 
-// A finishKind is what a finish shows about the consumer's handler.
+// A finishKind classifies a finish by the result of the consumer's handler.
 type finishKind int8
 
 const (

@@ -25,7 +25,7 @@ type Batch struct {
 	size   int64     // total bytes of the bodies
 	pooled []*[]byte // see newBuffer
 
-	storedIn []*Channel // those that have stored the messages in a failed first attempt
+	storedIn []*Channel // the channels that stored the messages in a failed first attempt
 }
 
 // Len returns the number of messages.

@@ -156,9 +156,9 @@ func (p *importPart) write() error {
 	return err
 }
 
-// passRetained durably copies retained messages to the channels that may lack them: those that have not received them
-// on the other nsqd, or whose backfill may have preceded the restore. It follows put, so that a channel that is
-// created meanwhile gets the messages from its backfill.
+// passRetained durably copies retained messages to the channels that may lack them. After a failover, a channel lacks
+// the messages that it did not receive on the other nsqd. After a restore, its backfill may have run too early.
+// passRetained follows put, so that a channel that is created meanwhile gets the messages from its backfill.
 func (p *importPart) passRetained() error {
 	t, r := p.to.topic, p.to.channel.retention
 	t.mu.Lock()
