@@ -40,6 +40,10 @@ func (t *Transport) forward(rpc raft.RPC) {
 		} else if rewrite := t.rewriteEntries.Load(); rewrite != nil {
 			(*rewrite)(req)
 		}
+	case *raft.RequestPreVoteRequest:
+		t.admitCandidate(&req.RPCHeader)
+	case *raft.RequestVoteRequest:
+		t.admitCandidate(&req.RPCHeader)
 	case *raft.TimeoutNowRequest:
 		t.nominated.Store(true)
 	}

@@ -222,29 +222,34 @@ func TestMemberThatRestartsWithoutDNSCountsTowardsTheQuorum(t *testing.T) {
 	})
 }
 
-// All members that n3 knows are gone when it returns.
+// All members that n3 knows are gone when it returns. If the last leader was n5, n4 needs the vote of n3.
 func TestLaggingMemberFollowsALeaderThatItDoesNotKnow(t *testing.T) {
 	t.Parallel()
-	behindNAT(t, func(t *testing.T, c *testCluster) {
-		c.stop("n3")
-		for _, step := range [][2]string{{"n4", "n1"}, {"n5", "n2"}} {
-			n := c.joinAs(step[0])
-			if _, refusal, err := c.leader().Add(t.Context(), n.opts.address()); refusal != "" || err != nil {
-				t.Fatalf("add %s: %q, %v", n.id, refusal, err)
-			}
-			c.awaitVoter(n)
-			if err := c.leader().Remove(t.Context(), step[1]); err != nil {
-				t.Fatal(err)
-			}
-			c.kill(step[1])
-			c.leader()
-		}
-		c.ids = []string{"n3", "n4", "n5"}
-		c.tweak = func(o *Options) { o.InitialCluster = []string{"n1=n1:4162,n2=n2:4162,n3=n3:4162"} }
-		c.kill("n5")
-		c.start("n3")
-		c.writable(c.nodes["n4"])
-	})
+	for _, last := range []string{"n4", "n5"} {
+		t.Run("last leader "+last, func(t *testing.T) {
+			behindNAT(t, func(t *testing.T, c *testCluster) {
+				c.stop("n3")
+				for _, step := range [][2]string{{"n4", "n1"}, {"n5", "n2"}} {
+					n := c.joinAs(step[0])
+					if _, refusal, err := c.leader().Add(t.Context(), n.opts.address()); refusal != "" || err != nil {
+						t.Fatalf("add %s: %q, %v", n.id, refusal, err)
+					}
+					c.awaitVoter(n)
+					if err := c.leader().Remove(t.Context(), step[1]); err != nil {
+						t.Fatal(err)
+					}
+					c.kill(step[1])
+					c.leader()
+				}
+				c.elect(last)
+				c.ids = []string{"n3", "n4", "n5"}
+				c.tweak = func(o *Options) { o.InitialCluster = []string{"n1=n1:4162,n2=n2:4162,n3=n3:4162"} }
+				c.kill("n5")
+				c.start("n3")
+				c.writable(c.nodes["n4"])
+			})
+		})
+	}
 }
 
 // n3 has no key, as after an upgrade. It learns the address of its leader from the members that it knows.
