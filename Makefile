@@ -132,11 +132,14 @@ drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
 
 # -count=1: the test cache does not notice that a started binary has changed. The tests mostly
 # wait, so six run at once; with more, members lose elections. The packages with production
-# timeouts run alone, even if the others have failed. The argument holds further test flags.
+# timeouts run alone, even if the others have failed. Live drills run alone too, because nsqdrill
+# refuses to start one on a saturated host. The argument holds further test flags.
 INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 14m
+LIVE_DRILLS := '^TestDocsOn(SeparateHosts|TLS|Drills)$$'
 define interop-tests
 status=0; \
-$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./compare ./internal/harness $(1) || status=1; \
+$(INTEROP) -p 2 -parallel 3 -skip $(LIVE_DRILLS) ./ops ./faults ./conformance ./compat ./compare ./internal/harness $(1) || status=1; \
+$(INTEROP) -parallel 1 -run $(LIVE_DRILLS) ./ops $(1) || status=1; \
 $(INTEROP) -p 1 ./outage ./timing $(1) || status=1; \
 exit $$status
 endef
