@@ -32,6 +32,7 @@ const (
 	Unloading    Mechanism = "unloading of in-flight messages"
 	StateRestore Mechanism = "restore of a channel's state"
 	Backfill     Mechanism = "backfill of retained messages"
+	Bypass       Mechanism = "publish past a topic's backlog"
 	Repair       Mechanism = "repair from a replica" // reached after the messages were written
 )
 

@@ -164,6 +164,9 @@ func (t *Topic) beginPublish(b *Batch) ([]*Channel, error) {
 	if t.followsBacklogLocked(b.count) {
 		return nil, nil
 	}
+	if t.pumping {
+		t.env.probe.reach(Bypass)
+	}
 	if b.storedIn != nil {
 		lacking := slices.DeleteFunc(slices.Clone(t.destinations), func(c *Channel) bool { return slices.Contains(b.storedIn, c) })
 		if len(lacking) > 0 { // otherwise the channel that failed was deleted, and a duplicate is the simplest result

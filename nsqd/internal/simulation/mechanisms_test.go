@@ -63,6 +63,9 @@ func (p *process) reach(m queue.Mechanism) {
 	if m == queue.Backfill {
 		p.backfilled.Store(new(time.Now()))
 	}
+	if m == queue.Bypass && w.production() { // its size limit applies to all channels
+		w.ledger.noteBypass(p.host)
+	}
 	if m == queue.Compaction {
 		p.host.compacted.Store(new(time.Now()))
 	}

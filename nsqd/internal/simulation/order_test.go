@@ -72,7 +72,8 @@ func (l *ledger) exemptFromOrder(why limit, selected func(*message, channel) boo
 }
 
 // observeTopicBacklog exempts the messages that may wait in a topic while new publishes go straight to its channels.
-// A backlog can be shorter than observeInterval, so publishers call it too.
+// A backlog can be shorter than observeInterval, so publishers call it too. It can even begin and end during one
+// publish, which queue.Bypass reports.
 func (w *world) observeTopicBacklog(h *host) {
 	h.observeSpace()
 	p := h.serving()
