@@ -44,7 +44,8 @@
 // followed by that many bytes. A segment is full when the next frame would make it longer
 // than MaxBytesPerFile. It ends earlier if most of its messages are released; see Queue.Trim.
 // The meta file, <name>.diskqueue.meta.dat, has three lines: the depth,
-// the reader's segment and offset, and the writer's segment and offset.
+// the reader's segment and offset, and the writer's segment and offset. The depth can have leading zeros, and
+// is negative if it is unknown.
 //
 // # Order of writes
 //

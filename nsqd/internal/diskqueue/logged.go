@@ -1,14 +1,11 @@
 package diskqueue
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"maps"
-	"os"
 	"slices"
 
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/msglog"
 )
 
@@ -220,10 +217,11 @@ func (q *Queue) adoptLogged(meta storedMeta) storedMeta {
 }
 
 // noteSpill has the meta file follow a spill.
-func (q *Queue) noteSpill(created bool) {
+func (q *Queue) noteSpill(segment int64, created bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.bare = false
+	q.lastSpilled = segment
 	if q.runs != nil { // Open is in progress, and the next change or Close writes the positions
 		return
 	}
@@ -232,48 +230,6 @@ func (q *Queue) noteSpill(created bool) {
 		q.created = true
 		q.armLocked(0)
 	}
-}
-
-// Spill is msglog.Config.Store for the queue called name in dir. o.FS is the file system beneath the log.
-func Spill(dir, name string, o Options, at msglog.Position, parts [][]byte) error {
-	o.Checksums = true
-	q := newQueue(dir, name, o)
-	if at.Offset == 0 { // see create
-		f, err := q.dir.Open(q.meta(), os.O_RDWR|os.O_CREATE)
-		if err != nil {
-			return err
-		}
-		f.Close()
-	}
-
-	return datadir.StoreEnd(q.o.FS, q.dir.path(q.file(at.Segment)), at.Offset, func(f file) error {
-		f, err := q.withChecksums(&segment{number: at.Segment, size: at.Offset}, f)
-		if errors.Is(err, errBadSector) { // a run cannot move to another segment, and readers ignore such a file anyway
-			q.o.FS.Truncate(q.dir.path(q.checksumFile(at.Segment)), 0) // the next attempt succeeds, or repeats this
-		}
-		if err != nil {
-			return err
-		}
-		checksums := f.(*checksumWriter).checksums
-		defer checksums.Close()
-
-		pooled := buffers.Get().(*[]byte)
-		defer buffers.Put(pooled)
-		for offset := at.Offset; len(parts) > 0 && err == nil; {
-			frames := parts[0]
-			parts = parts[1:]
-			if len(frames) < windowSize { // small parts are joined
-				frames = append((*pooled)[:0], frames...)
-				for ; len(parts) > 0 && len(frames)+len(parts[0]) <= 2*windowSize; parts = parts[1:] {
-					frames = append(frames, parts[0]...)
-				}
-				*pooled = frames
-			}
-			err = q.writeFrames(f, frames, offset)
-			offset += int64(len(frames))
-		}
-		return cmp.Or(err, checksums.SyncData())
-	})
 }
 
 // closeLogged is the end of Close for a Logged queue. After an error, the log keeps the stream.

@@ -232,6 +232,8 @@ type Queue struct {
 	bare bool                  // the queue has had no file since the meta file last referred to none; only for a Logged queue
 	runs map[int64]*msglog.Run // those of an earlier process, by segment; nil after Open
 
+	lastSpilled int64 // the segment of the last spill since Open began
+
 	batch    *batch // the puts since the last round began
 	running  *batch // the batch of the round in progress; nil if there is none
 	unsynced int64  // number of messages in batch; sealUndone adds one
@@ -312,7 +314,9 @@ func (q *Queue) file(number int64) string {
 	return fmt.Sprintf("%s.diskqueue.%06d.dat", q.name, number)
 }
 
-func (q *Queue) meta() string { return q.name + ".diskqueue.meta.dat" }
+const metaSuffix = ".diskqueue.meta.dat"
+
+func (q *Queue) meta() string { return q.name + metaSuffix }
 
 // Depth returns the number of messages that were put and not yet returned by Next. After
 // corruption, it may be too high until Next has passed the affected segment. It is 0 if and only if

@@ -118,7 +118,7 @@ func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 	case wasBare && s.bare(): // only the number of the next segment has changed, which the stream has
 		err = q.stream.Sync(true, u)
 	default:
-		err = q.retry(maxMeta, func() error { return q.replaceMeta([]byte(s.String()), u) })
+		err = q.retry(maxMeta, func() error { return q.replaceMeta(s, u) })
 	}
 
 	// A recovery would miss the files that the log still refers to, so they stay. Only a full disk needs their removal.
@@ -140,14 +140,14 @@ func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 	return nil
 }
 
-// replaceMeta atomically gives the meta file the content text. Without a log, a power failure can bring back the
+// replaceMeta atomically gives the meta file the content s. Without a log, a power failure can bring back the
 // previous content until the directory is synced. That only repeats messages; see also syncBeforeRemoval.
-func (q *Queue) replaceMeta(text []byte, u datadir.Urgency) error {
-	if journal := q.dir.journal(); journal != nil {
-		return journal.Replace(q.dir.path(q.meta()), text, u)
+func (q *Queue) replaceMeta(s state, u datadir.Urgency) error {
+	if q.Logged() {
+		return q.replaceLoggedMeta(s, u)
 	}
 
-	err := q.replaceText(q.meta(), text)
+	err := q.replaceText(q.meta(), []byte(s.String()))
 	if err == nil && !q.hasMeta {
 		// Without a durable meta file, a queue whose segments were removed would look like a new
 		// one.

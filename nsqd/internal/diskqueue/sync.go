@@ -525,7 +525,7 @@ func (q *Queue) tick() {
 // needsPositionsEarlyLocked reports whether tick must write the positions even if they are not due.
 func (q *Queue) needsPositionsEarlyLocked() bool {
 	// The meta file must refer to a new segment. If upstream nsqd opens the queue after a crash, it does not search for
-	// newer segments, and appends at the recorded tail.
+	// newer segments, and appends at the recorded tail. A spill has done that itself, but may have left no depth.
 	if q.created {
 		return true
 	}

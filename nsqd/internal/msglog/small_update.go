@@ -88,6 +88,9 @@ func (l *Log) updateFile(path string, content []byte) error {
 		return err
 	}
 	_, err = f.Write(content)
+	if err == nil && l.config.IsShared != nil && l.config.IsShared(path) {
+		err = f.Sync()
+	}
 	return datadir.Install(l.FS, f, path, err)
 }
 

@@ -26,7 +26,8 @@ func (s *Stream) Spill() error {
 	}
 
 	var err error
-	stored, created := false, false
+	var last *Run
+	created := false
 	for _, r := range slices.Clone(s.runs) {
 		extents := r.view.Extents[:len(r.view.Extents)-len(r.view.From(r.logged))]
 		isFirst := len(s.runs) > 0 && s.runs[0] == r // the stored bytes of a stream have no gap
@@ -38,14 +39,14 @@ func (s *Stream) Spill() error {
 			break
 		}
 		r.storedLocked(len(extents))
-		stored, created = true, created || extents[0].Offset == 0
+		last, created = r, created || extents[0].Offset == 0
 	}
 	s.failed = err != nil
 	spilled := s.spilled
 	l.mu.Unlock()
 
-	if stored && spilled != nil {
-		spilled(created)
+	if last != nil && spilled != nil {
+		spilled(last.segment, created)
 	}
 	if err != nil {
 		err = fmt.Errorf("write the messages of %s from the message log to their file: %w", s.name, err)
@@ -64,7 +65,7 @@ func (s *Stream) store(segment int64, extents []Extent) error {
 	if err := c.CheckDir(); err != nil {
 		return err
 	}
-	if err := c.Store(s.name, Position{segment, extents[0].Offset}, parts); err != nil {
+	if err := c.Store(s.log, s.name, Position{segment, extents[0].Offset}, parts); err != nil {
 		return err
 	}
 	return c.CheckDir() // otherwise the file may be in another directory than the log
@@ -91,6 +92,13 @@ func (r *Run) storedLocked(n int) {
 func (s *Stream) AwaitSpill() {
 	s.spilling.Lock()
 	defer s.spilling.Unlock()
+}
+
+// BetweenSpills calls f while no spill of the stream is in progress. f must not wait for one.
+func (s *Stream) BetweenSpills(f func() error) error {
+	s.spilling.Lock()
+	defer s.spilling.Unlock()
+	return f()
 }
 
 // relieve spills the largest streams until the runs take at most half of their bounds. It writes one file at a time, so

@@ -19,7 +19,7 @@ func (p Position) before(o Position) bool {
 }
 
 // A Stream is the log's state of one disk queue or append-only file. It has one owner, whose calls of Admit and Append
-// must not overlap. Only Admit, Sync, Spill and AwaitSpill do I/O or wait for it.
+// must not overlap. Only Admit, Sync, Spill, AwaitSpill and BetweenSpills do I/O or wait for it.
 type Stream struct {
 	// Read-only.
 	log  *Log
@@ -37,7 +37,7 @@ type Stream struct {
 	listed           bool   // it is in Log.streams
 	pending          bool   // it is in Log.pending
 	failed           bool   // the last spill has failed
-	spilled          func(created bool)
+	spilled          func(segment int64, created bool)
 }
 
 // A Run is the end of one segment, as far as its file lacks it. Its methods do no I/O.
@@ -84,8 +84,9 @@ func (l *Log) selectStreams(match func(*Stream) bool) (list []*Stream) {
 }
 
 // Adopt returns the released position and the runs that an earlier process has left, by segment. From now on, spilled
-// is called after each spill, with whether that has created a file. It must not wait for a call of the Stream.
-func (s *Stream) Adopt(spilled func(created bool)) (released Position, runs map[int64]*Run) {
+// is called at the end of each spill, with its last segment and whether it has created a file. spilled must not wait
+// for a call of the Stream.
+func (s *Stream) Adopt(spilled func(segment int64, created bool)) (released Position, runs map[int64]*Run) {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
 	s.spilled = spilled
@@ -224,6 +225,13 @@ func (s *Stream) Release(upTo Position) {
 		s.changedLocked()
 		s.dropReleasedLocked()
 	}
+}
+
+// Released returns the latest position of Release.
+func (s *Stream) Released() Position {
+	s.log.mu.Lock()
+	defer s.log.mu.Unlock()
+	return s.released
 }
 
 // dropReleasedLocked frees the runs before the released segment. An uncommitted run stays, so that every acknowledged
