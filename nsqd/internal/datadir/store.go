@@ -80,6 +80,10 @@ func StoreOrEmpty(fsys FS, path string, content []byte) error {
 		return err
 	}
 
+	// A power failure could otherwise cut the new content to the old size, and upstream nsqd reads some of these files.
+	if info, err := f.Stat(); err == nil && info.Size() < int64(len(content)) && f.Truncate(int64(len(content))) == nil {
+		f.Sync() // the write does not depend on it
+	}
 	size, err := f.WriteAt(content, 0)
 	if err != nil {
 		size = 0

@@ -3,11 +3,13 @@
 package diskqueue
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +18,8 @@ import (
 
 	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/msglog"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // crashAndRunUpstream crashes r, and puts one message with upstream's queue into a copy of its files. It returns the
@@ -124,6 +128,54 @@ func TestUpstreamFindsTheReplacedPositionsAfterAPowerFailure(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The meta file cannot be replaced on a full disk, and upstream's queue would start at segment 0 if it were empty.
+func TestUpstreamFindsThePositionsAfterARemovalOnAFullDisk(t *testing.T) {
+	for steps, done := int64(0), false; !done; steps++ {
+		synctest.Test(t, func(t *testing.T) {
+			r := newLoggedRig(t, seeded.Rand(t, uint64(steps), 0), 1<<20, int64(len(serialMessage(1))+prefix))
+			must(t, r.queues[0].Put(serialMessage(1), serialMessage(1), serialMessage(1)))
+			must(t, r.stop())
+			r.start()
+			must(t, r.log.Commit())
+			q := r.queues[0]
+			_, err := q.Next(1, 1)
+			must(t, err)
+			q.Release(1)
+			r.disk.KeepFull()
+
+			var taken atomic.Int64
+			r.mount.Before = func() {
+				if taken.Add(1) > steps {
+					r.kill()
+				}
+			}
+			q.SyncPositions() // the disk is full, or the process is killed
+			done = taken.Load() <= steps
+			tearsSectors := r.journal == simdisk.Unordered && !done // an update in place relies on atomic sectors
+			if got := crashAndRunUpstream(t, r, !tearsSectors); !slices.Equal(got[max(0, len(got)-3):], []int{1, 1, 2}) {
+				t.Errorf("after %d steps, the queue has %v, want it to end with [1 1 2]", steps, got)
+			}
+		})
+	}
+}
+
+func TestSpillWithoutPositionsReportsNoMissingSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLoggedRig(t, seeded.Rand(t, 1, 0), 1<<20, 1<<20)
+		defer r.crash(false)
+		frame := append(binary.BigEndian.AppendUint32(nil, uint32(len(serialMessage(1)))), serialMessage(1)...)
+		for _, segment := range []int64{5, 6} {
+			must(t, Spill(r.log, simdisk.Root, "q7", msglog.Position{Segment: segment}, [][]byte{frame}))
+		}
+		q, err := r.open(7, r.log)
+		must(t, err)
+		defer q.Close()
+		if got := unreadNumbers(t, q); !slices.Equal(got, []int{1, 1}) || r.damage.Load() != nil {
+			t.Errorf("the queue has %v, and reported %v", got, r.damage.Load())
+		}
+	})
 }
 
 func TestStateReachesASpilledSegment(t *testing.T) {

@@ -30,6 +30,7 @@ var loggedSeeds = flag.Uint64("logged-seeds", 100, "number of random histories o
 type loggedRig struct {
 	*testing.T
 	disk    *simdisk.Disk
+	journal simdisk.Journal
 	mount   *simdisk.Mount
 	kill    func()
 	logSize int64
@@ -40,8 +41,9 @@ type loggedRig struct {
 }
 
 func newLoggedRig(t *testing.T, rng *rand.Rand, logSize, maxBytesPerFile int64) *loggedRig {
-	r := &loggedRig{T: t, logSize: logSize, disk: simdisk.New(simdisk.Config{
-		Size: 64 << 20, BlockSize: 512, Journal: simdisk.Journal(rng.IntN(2)), ReportsLostBlocks: rng.IntN(2) == 0,
+	journal := simdisk.Journal(rng.IntN(2))
+	r := &loggedRig{T: t, logSize: logSize, journal: journal, disk: simdisk.New(simdisk.Config{
+		Size: 64 << 20, BlockSize: 512, Journal: journal, ReportsLostBlocks: rng.IntN(2) == 0,
 		Rand: seeded.Rand(t, rng.Uint64(), 0),
 	})}
 	r.options = Options{

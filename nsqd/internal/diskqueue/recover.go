@@ -144,7 +144,7 @@ func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 // previous content until the directory is synced. That only repeats messages; see also syncBeforeRemoval.
 func (q *Queue) replaceMeta(s state, u datadir.Urgency) error {
 	if q.Logged() {
-		return q.replaceLoggedMeta(s, u)
+		return q.writeLoggedMeta(s, func(path string, content []byte) error { return q.dir.journal().Replace(path, content, u) })
 	}
 
 	err := q.replaceText(q.meta(), []byte(s.String()))
@@ -375,12 +375,14 @@ func (q *Queue) countRecorded(s *segment, n int64, tail Position) (int64, error)
 	return n, nil
 }
 
-// forgotten reports whether meta comes from a log that has missed a forgetMeta, because its commits were failing.
-// The first segments are then absent because they were consumed.
+// forgotten reports whether meta comes from a log that has missed a forgetMeta or a storeMetaPastLog, because its
+// commits were failing. The first segments are then absent because they were consumed.
 func (q *Queue) forgotten(meta state) bool {
-	size, err := q.dir.Size(q.meta())
-	emptied := (err == nil && size == 0) || errors.Is(err, fs.ErrNotExist)
-	return emptied && (len(q.segments) == 0 || q.segments[0].number > meta.released.Segment)
+	text, err := datadir.ReadFile(q.o.FS, q.dir.path(q.meta())) // the file itself
+	emptied := (err == nil && len(text) == 0) || errors.Is(err, fs.ErrNotExist)
+	stored, _ := parseState(text) // the zero state is never ahead
+	ahead := stored.released.Segment > meta.released.Segment
+	return (emptied || ahead) && (len(q.segments) == 0 || q.segments[0].number > meta.released.Segment)
 }
 
 // offsetIn returns the offset of the first unread byte in s.
@@ -484,11 +486,11 @@ func (q *Queue) reportMissing(missing []*Damage, lost int64) {
 }
 
 // settleAfterOpen schedules a write of the positions, so that the next Open does not report the same
-// damage again.
+// damage again. With a log, it also does so for any outdated positions, which may omit a segment; see spill.go.
 func (q *Queue) settleAfterOpen() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.unsettled {
+	if q.unsettled || (q.Logged() && q.moved) {
 		q.changedLocked()
 	}
 	q.runs = nil

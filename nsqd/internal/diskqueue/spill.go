@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"strings"
 
@@ -48,8 +49,8 @@ func (s state) reaching(segment int64, released Position) state {
 	return state{depth: unknown, released: s.released, tail: start}
 }
 
-// replaceLoggedMeta is replaceMeta for a Logged queue. s may be older than the last spill.
-func (q *Queue) replaceLoggedMeta(s state, u datadir.Urgency) error {
+// writeLoggedMeta calls write with the path and the content of the meta file. s may be older than the last spill.
+func (q *Queue) writeLoggedMeta(s state, write func(path string, content []byte) error) error {
 	return q.stream.BetweenSpills(func() error {
 		q.mu.Lock()
 		current := s.reaching(q.lastSpilled, Position(q.stream.Released()))
@@ -59,42 +60,63 @@ func (q *Queue) replaceLoggedMeta(s state, u datadir.Urgency) error {
 			text = current.String()
 		}
 		q.mu.Unlock()
-		return q.dir.journal().Replace(q.dir.path(q.meta()), []byte(text), u)
+		return write(q.dir.path(q.meta()), []byte(text))
 	})
+}
+
+// storeMetaPastLog gives the meta file itself the positions that the log has failed to write, in its present block if
+// the disk is full. It reports whether the file no longer has earlier positions.
+func (q *Queue) storeMetaPastLog(s state) bool {
+	return q.Logged() && q.writeLoggedMeta(s, func(path string, content []byte) error {
+		return datadir.StoreOrEmpty(q.o.FS, path, content)
+	}) == nil
 }
 
 // Spill is msglog.Config.Store for the queue called name in dir.
 func Spill(log *msglog.Log, dir, name string, at msglog.Position, parts [][]byte) error {
-	err := newQueue(dir, name, Options{FS: log.FS, Checksums: true}).storeFrames(at, parts)
-	if err != nil || at.Offset > 0 {
-		return err
+	files := newQueue(dir, name, Options{FS: log.FS, Checksums: true})
+	if at.Offset > 0 {
+		return files.storeFrames(at, parts)
 	}
-	return newQueue(dir, name, Options{FS: log}).recordSegment(log, at.Segment)
-}
 
-// recordSegment durably moves the tail in the meta file itself to a segment that storeFrames has just created.
-func (q *Queue) recordSegment(log *msglog.Log, segment int64) error {
-	meta, err := q.readMeta()
-	if err != nil {
+	size, err := files.dir.Size(files.meta())
+	inPlace := errors.Is(err, fs.ErrNotExist) || (err == nil && (size == 0 || size == paddedMeta))
+	if err := files.storeFrames(at, parts); err != nil {
 		return err
 	}
-	sizeBefore, err := q.dir.Size(q.meta())
+	logged := newQueue(dir, name, Options{FS: log})
+	s, err := logged.stateReaching(at.Segment, Position(log.Stream(name+StreamSuffix).Released()))
 	if err != nil {
 		return err
 	}
 
-	text := []byte(meta.reaching(segment, Position(log.Stream(q.name+StreamSuffix).Released())).padded())
-	path := q.dir.path(q.meta())
+	path, text := files.dir.path(files.meta()), []byte(s.padded())
 	if err := log.Replace(path, text, datadir.Now); err != nil {
 		return err
 	}
 	if err := datadir.Store(log.FS, path, text); err != nil {
 		return err
 	}
-	if inPlace := sizeBefore == 0 || sizeBefore == int64(len(text)); inPlace { // storeFrames has synced the directory
+	if inPlace && len(text) == paddedMeta { // storeFrames has synced the directory
 		return nil
 	}
-	return q.dir.Sync()
+	return files.dir.Sync()
+}
+
+// stateReaching is state.reaching for the stored positions of a queue that need not be open.
+func (q *Queue) stateReaching(segment int64, released Position) (state, error) {
+	meta, err := q.readMeta()
+	s := meta.reaching(segment, released)
+	if err != nil || meta.valid || s.bare() {
+		return s, err
+	}
+
+	// Open would report the segments before the first one as missing.
+	numbers, err := q.list()
+	if len(numbers) > 0 && numbers[0] > s.released.Segment {
+		s.released = Position{Segment: numbers[0]}
+	}
+	return s, err
 }
 
 // storeFrames durably makes the parts the end of a segment, from the position on. The file system is that beneath the log.

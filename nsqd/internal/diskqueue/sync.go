@@ -296,12 +296,14 @@ func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 // removeBefore calls remove, which removes the segments before the positions s. errMeta is the result of writing those.
 //
 // The segments are removed even if the positions could not be written, because on a full disk only that frees the space
-// for them. The meta file is emptied first, so that it never refers to a removed segment.
+// for them. The meta file is overwritten or emptied first, so that it never refers to a removed segment.
 func (q *Queue) removeBefore(s state, errMeta error, remove func() error) error {
 	if errMeta == nil {
 		return remove()
 	}
-	q.forgetMeta()
+	if !q.storeMetaPastLog(s) {
+		q.forgetMeta()
+	}
 	errRemove := remove()
 	return errors.Join(q.writeMeta(s, datadir.Now), errRemove)
 }
