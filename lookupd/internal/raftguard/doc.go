@@ -98,9 +98,10 @@
 //   - RequestPreVote withholds a refusal from Raft and asks again while a slow disk extends the election
 //     timeout. It relies on a pre-vote changing no state. Test:
 //     TestRefusedPreVoteIsRepeatedWhileTheDiskIsSlow.
-//   - admitCandidate replaces the sender's ID in a vote or pre-vote request while this server has no leader.
-//     It relies on Raft using that ID only to refuse a sender that is not a voter. Tests:
-//     TestUnknownCandidateNeedsACompleteLogAndALeaderlessVoter, replica.TestLaggingMemberFollowsALeaderThatItDoesNotKnow.
+//   - admitCandidate replaces the ID and the address in the vote or pre-vote request of an unknown sender
+//     while this server has no leader. It relies on Raft using the ID only to refuse a sender that is not a
+//     voter, and never dialling the address. Tests: TestUnknownCandidateNeedsACompleteLogAndALeaderlessVoter,
+//     replica.TestLaggingMemberFollowsALeaderThatItDoesNotKnow.
 //   - RequestVote repeats a request that has timed out. It relies on Raft granting the same vote again.
 //     Test: TestVoteIsRequestedAgainAfterATimeout.
 //

@@ -22,7 +22,13 @@ func (t *Transport) admitCandidate(header *raft.RPCHeader) {
 		return
 	}
 	servers := r.GetConfiguration().Configuration().Servers
-	if i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.Suffrage == raft.Voter }); i >= 0 {
-		header.ID = []byte(servers[i].ID)
+	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+	known := slices.ContainsFunc(voters, func(s raft.Server) bool { return s.ID == raft.ServerID(header.ID) })
+	if known || len(voters) == 0 {
+		return
 	}
+
+	// Raft repeats its vote for any request with the same address, which a replaced instance shares with its successor.
+	header.Addr = []byte(addressOf(raft.ServerID(header.ID), raft.ServerAddress(header.Addr)))
+	header.ID = []byte(voters[0].ID)
 }

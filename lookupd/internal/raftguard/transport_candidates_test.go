@@ -50,13 +50,16 @@ func TestUnknownCandidateNeedsACompleteLogAndALeaderlessVoter(t *testing.T) {
 					t.Errorf("pre-vote: %+v, %v; want granted %t", preVote, err, tt.granted)
 				}
 
-				// A leadership transfer bypasses Raft's own protection of a current leader.
-				var vote raft.RequestVoteResponse
-				err = unknown.RequestVote(voter.id, address(voter.id), &raft.RequestVoteRequest{
-					RPCHeader: header, Term: term + 1, LastLogIndex: last, LastLogTerm: term, LeadershipTransfer: true,
-				}, &vote)
-				if err != nil || vote.Granted != tt.granted {
-					t.Errorf("vote: %+v, %v; want granted %t", vote, err, tt.granted)
+				// A leadership transfer bypasses Raft's own protection of a current leader. n8 has the address of n9.
+				for _, id := range []string{"n9", "n8", "n9"} {
+					header.ID = []byte(id)
+					var vote raft.RequestVoteResponse
+					err = unknown.RequestVote(voter.id, address(voter.id), &raft.RequestVoteRequest{
+						RPCHeader: header, Term: term + 1, LastLogIndex: last, LastLogTerm: term, LeadershipTransfer: true,
+					}, &vote)
+					if want := tt.granted && id == "n9"; err != nil || vote.Granted != want {
+						t.Errorf("vote for %s: %+v, %v; want granted %t", id, vote, err, want)
+					}
 				}
 				if leads := voter.raft.State() == raft.Leader; leads != tt.hasLeader {
 					t.Errorf("the voter leads: %t, want %t", leads, tt.hasLeader)

@@ -143,7 +143,8 @@ func (r *report) addMembers(
 }
 
 // promotionPending reports whether a ready member does not yet know that id is a voter. Such a member refuses to vote
-// for id, and its own log is too short to get the vote of id. The two therefore cannot replace a failed leader.
+// for id until it has noticed the loss of its leader, or always in version 0.12.0. Its own log is too short to get the
+// vote of id.
 func promotionPending(id raft.ServerID, answers []memberResponse) bool {
 	return slices.ContainsFunc(answers, func(a memberResponse) bool {
 		reportsVoters := len(a.GetVoters()) > 0 // an empty list says nothing about id
