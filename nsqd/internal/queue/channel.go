@@ -39,7 +39,7 @@ type Channel struct {
 	// These are guarded by the topic's mutex; see topic_backfill.go.
 	backfilling    bool // the channel may lack retained messages
 	awaitsSnapshot bool // its backfill will include all messages that are retained now
-	isLate         bool // it was owed the retained messages when this process opened it
+	isLate         bool // it was created after the first retained messages, and is owed them
 
 	// viewer is set once the channel has been a viewer of its topic. It is guarded by the topic's mutex.
 	viewer *viewer

@@ -32,6 +32,7 @@ type queueSnapshot struct {
 	dead      *deadLetterState              // counts the snapshot; nil once it is closed
 	next      func() ([]chunk, error, bool) // reads parked and disk; nil before its first use
 	stop      func()
+	damaged   bool // messages on disk were skipped
 }
 
 // Snapshot implements replication.Queues.
@@ -169,12 +170,13 @@ var errSnapshotClosed = errors.New("the snapshot was closed")
 
 func (s *queueSnapshot) readDisk(yield func([]chunk, error) bool) {
 	read := func(from *diskqueue.Snapshot, convert func(chunk) []chunk) bool {
-		_, err := from.Read(func(frames []byte, n int) error { // replication notices missing messages itself
+		damaged, err := from.Read(func(frames []byte, n int) error {
 			if batch := convert(chunk{count: n, frames: frames}); len(batch) > 0 && !yield(batch, nil) {
 				return errSnapshotClosed
 			}
 			return nil
 		})
+		s.damaged = s.damaged || damaged
 		if err != nil && !errors.Is(err, errSnapshotClosed) {
 			yield(nil, err)
 		}

@@ -34,7 +34,7 @@ func (t *Topic) beginBackfillLocked(c *Channel) {
 	if r == nil || !r.owesLocked(c) {
 		return
 	}
-	c.isLate = true
+	c.isLate = r.used || r.resumed
 	if over := r.expired && !t.isEndingLocked(); over || !r.used {
 		return
 	}
@@ -90,6 +90,10 @@ func (b *backfill) run() {
 	b.release()
 	if b.snapshot != nil {
 		b.snapshot.Close()
+		if b.snapshot.damaged { // nothing else reads the retained messages; see passRetained for the restored ones
+			b.topic.env.log.Error("TOPIC("+b.topic.name+"): skipped corrupt retained messages; a replica restores them", "channel", b.to.name)
+			b.topic.env.disk.Health().Damaged()
+		}
 	}
 	b.receipt.Wait()
 	if err == nil && b.copied > 0 {
@@ -133,8 +137,7 @@ func (b *backfill) copyAll() error {
 }
 
 // step copies one batch, or waits briefly while the topic is paused or a replica may deliver the same messages.
-// It counts as a move, so that
-// a hand-over and a shutdown wait for it. It returns io.EOF if no batch is left to copy.
+// It counts as a move, so that a hand-over and a shutdown wait for it. It returns io.EOF if no batch is left to copy.
 func (b *backfill) step() error {
 	b.topic.mu.Lock()
 	paused := b.topic.paused && b.to.backfilling && !b.to.isDeleted()
@@ -142,6 +145,9 @@ func (b *backfill) step() error {
 	b.from.mu.Lock()
 	if paused || !b.from.mayRemoveLocked() {
 		b.from.mu.Unlock()
+		if b.copied > 0 {
+			b.topic.env.probe.reach(Backfill)
+		}
 		ctxtime.Sleep(b.ctx, backfillPoll)
 		return nil
 	}

@@ -43,6 +43,7 @@ type retention struct {
 	channel *Channel        // nil before it is opened, and once it is being removed
 	since   time.Time       // the start of the period
 	used    bool            // the channel may have messages
+	resumed bool            // it was loaded at the start, so a replica may restore messages even if it is not used
 	expired bool            // no further backfill begins
 	deleted map[string]bool // the channels that were deleted meanwhile
 }
@@ -113,11 +114,17 @@ func (t *Topic) loadRetention(saved *datapath.SavedRetention) {
 	hasMessages := c.unfinished() > 0
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	c.retention.resumed = true
 	if hasMessages || len(saved.Backfills) > 0 {
 		c.retention.useLocked()
 	}
 	for _, name := range saved.Deleted {
 		c.retention.deleted[name] = true
+	}
+	for _, name := range saved.Late {
+		if c := t.channels[name]; c != nil {
+			c.isLate = true
+		}
 	}
 	for _, name := range saved.Backfills {
 		if c := t.channels[name]; c != nil {
@@ -134,6 +141,9 @@ func (t *Topic) savedRetentionLocked() *datapath.SavedRetention {
 	}
 	saved := &datapath.SavedRetention{Deleted: slices.Sorted(maps.Keys(t.retention.deleted))}
 	for _, c := range byName(t.channels) {
+		if c.isLate {
+			saved.Late = append(saved.Late, c.name)
+		}
 		if c.backfilling {
 			saved.Backfills = append(saved.Backfills, c.name)
 		}

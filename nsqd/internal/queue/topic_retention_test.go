@@ -368,6 +368,36 @@ func TestRestoredRetainedMessagesReachALateChannel(t *testing.T) {
 	})
 }
 
+func TestBackfillReceivesCorruptRetainedMessagesFromTheReplica(t *testing.T) {
+	for name, restart := range map[string]bool{"at once": false, "after a restart": true} {
+		simulateSubtest(t, name, func(t *testing.T) {
+			r := newReplicatedPair(t)
+			r.poll()
+			topic := r.publishAndFinish(r.primary, 0, 100)
+			time.Sleep(10 * time.Second)
+			files, err := filepath.Glob(filepath.Join(r.primary.opts.DataPath, "*retained*.diskqueue.0*.dat"))
+			r.must(err)
+			content, err := os.ReadFile(files[0])
+			r.must(err)
+			content[len(content)-1]++
+			r.must(os.WriteFile(files[0], content, 0o600))
+
+			if restart {
+				r.primary.env.disk.Health().OnDamage(func() {}) // as if the stop preceded the repair
+			}
+			_, err = topic.Channel("b")
+			r.must(err)
+			time.Sleep(5 * time.Second)
+			if restart {
+				r.restart(withReplica)
+			}
+			r.awaitSync()
+			r.wantDelivered(r.primary, "t", "b", sortedNumbers(0, 100))
+			r.wantQueued(r.primary, "a", 0)
+		})
+	}
+}
+
 func TestReturningPrimaryBackfillsNothingThatItsReplicaHasTakenOver(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newReplicatedPair(t)
@@ -526,7 +556,7 @@ func TestStoredRetentionOpens(t *testing.T) {
 		key  string
 		want map[string]int64 // by channel
 	}{
-		"this version":             {`,"retention":{"backfills":["b"],"deleted":["gone"]}`, map[string]int64{"a": 0, "b": 100, "gone": 0, "new": 100}},
+		"this version":             {`,"retention":{"late":["b"],"backfills":["b"],"deleted":["gone"]}`, map[string]int64{"a": 0, "b": 100, "gone": 0, "new": 100}},
 		"rewritten by another one": {``, map[string]int64{"a": 0, "b": 0, "new": 0}},
 	} {
 		simulateSubtest(t, name, func(t *testing.T) {

@@ -74,6 +74,7 @@ type SavedTopic struct {
 // A SavedRetention is the state of a topic that retains its first messages, in format 1. The messages are in the files
 // of the channel replication.RetainedChannel.
 type SavedRetention struct {
+	Late      []string `json:"late,omitempty"`      // the channels that were created after the first of them
 	Backfills []string `json:"backfills,omitempty"` // the channels that may not have received all of them yet
 	Deleted   []string `json:"deleted,omitempty"`   // the channels that were deleted meanwhile, and do not receive them
 }
