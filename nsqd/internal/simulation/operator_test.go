@@ -60,6 +60,9 @@ func failures(results []clusterinfo.Result) (err error) {
 
 func (w *world) setPolicies(maxAge time.Duration) error {
 	for _, p := range w.policies(maxAge) {
+		if p.Selector == ordersB.selector() && w.retainsOversized() && w.backlog.Err() != nil {
+			p.MaxBytes += hugeBody // as an operator would, because a redrive stops at such a message
+		}
 		doc, err := w.admin.Policies(w.running, lookupds)
 		if err != nil {
 			return err

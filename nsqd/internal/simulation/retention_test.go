@@ -84,3 +84,6 @@ func (w *world) retains() bool {
 		})
 	})
 }
+
+// retainsOversized reports whether orders/b can receive a retained message that exceeds its size limit.
+func (c config) retainsOversized() bool { return c.LateChannel > 0 && c.Reject && c.HugeBodies }

@@ -206,8 +206,11 @@ func simulate(seed uint64) (*world, error) {
 		func() error {
 			w.record("all channels get working consumers")
 			endBacklog()
-			if w.Shared && w.MaxAge { // a large redrive on a slow disk would expire while it is written
+			// A large redrive on a slow disk would expire while it is written.
+			if w.Shared && w.MaxAge {
 				w.ledger.noteMaxAgeRaised()
+			}
+			if w.Shared && (w.MaxAge || w.retainsOversized()) {
 				if err := w.setPolicies(time.Hour); err != nil {
 					return err
 				}
