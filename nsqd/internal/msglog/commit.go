@@ -194,11 +194,14 @@ func (l *Log) begin(c commit) error {
 }
 
 // trim gives back the disk space that the snapshots of a backlog have taken. Only the obsolete file can be shortened,
-// so both files need a generation. They keep the size of a generation without a backlog.
+// so both files need a generation. They keep the size of a generation without a backlog, or of the present snapshot.
 func (l *Log) trim() {
 	w := &l.writer
 	w.sizing.Lock()
-	oversized := max(w.files[0].size, w.files[1].size) > l.config.Size/2+maxGrowth
+	l.mu.Lock()
+	kept := max(l.snapshotSizeLocked(0), l.config.Size/2)
+	l.mu.Unlock()
+	oversized := max(w.files[0].size, w.files[1].size) > kept+maxGrowth
 	w.sizing.Unlock()
 	if !oversized {
 		return

@@ -214,6 +214,30 @@ func TestLogGivesBackTheSpaceOfABacklog(t *testing.T) {
 	}
 }
 
+func TestLogGivesBackSpaceWhileASpillFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 4 << 20
+		r, stuck := newRig(t, 1, size), strings.Repeat("s", size/8)
+		r.must(r.commit("a", strings.Repeat("l", size)))
+		synctest.Wait()
+		r.lost = true
+		r.must(r.commit("b", stuck))
+		time.Sleep(3 * r.log.config.MaxAge)
+		for _, name := range FileNames {
+			if n := r.disk.Files()[name]; n > size/2+maxGrowth {
+				t.Errorf("%s has %d bytes", name, n)
+			}
+		}
+		syncs := r.syncs.Load()
+		time.Sleep(3 * r.log.config.MaxAge)
+		if n := r.syncs.Load() - syncs; n > 0 {
+			t.Errorf("the trimmed log had %d more fsyncs", n)
+		}
+		r.wantAfterPowerFailure("b", stuck)
+		r.crash(false)
+	})
+}
+
 func TestFailedCommitRefusesAppendsAndIsRepeated(t *testing.T) {
 	for seed := range uint64(10) {
 		r := newRig(t, seed, 1<<20)

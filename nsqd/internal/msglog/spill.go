@@ -138,7 +138,7 @@ func (l *Log) spillsNeeded() int {
 
 // tick runs twice per Config.MaxAge while there are runs, and asks for the spills of the old ones. The log then stays
 // small, and programs that ignore it find most of a backlog. It trims the log's files once the runs have
-// stayed small, or are gone.
+// stayed small or are gone, and while a spill fails, which may need that space.
 func (l *Log) tick() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -147,7 +147,15 @@ func (l *Log) tick() {
 	if l.live > l.config.Size/16 {
 		l.calmTicks = 0
 	}
-	if !l.closed && (l.live == 0 || l.calmTicks == trimTicks) {
+	var old []*Stream
+	spillFails := false
+	for _, s := range l.streams {
+		if s.isOldLocked() {
+			old = append(old, s)
+			spillFails = spillFails || s.failed
+		}
+	}
+	if !l.closed && (l.live == 0 || l.calmTicks == trimTicks || spillFails) {
 		l.config.Work.Syncs.GoOnce(&l.awaitsTrim, l.trim)
 	}
 	if l.closed || l.live == 0 {
@@ -156,12 +164,6 @@ func (l *Log) tick() {
 	}
 	l.timer.Reset(l.config.MaxAge / 2)
 
-	var old []*Stream
-	for _, s := range l.streams {
-		if s.isOldLocked() {
-			old = append(old, s)
-		}
-	}
 	slices.SortFunc(old, func(a, b *Stream) int { return cmp.Compare(a.name, b.name) })
 	for _, s := range old {
 		l.config.Work.Syncs.GoOnce(&s.awaitsSpill, s.spillInTurn)
