@@ -75,7 +75,8 @@ func (w *world) checkVerdict() (err error) {
 		err = nil
 		for c, owed := range w.ledger.owed(start) {
 			if len(owed) > queued[c] {
-				err = fmt.Errorf("status: data safety is healthy, but the working nsqds have %d of the %d unfinished messages of %v", queued[c], len(owed), c)
+				err = fmt.Errorf("status: data safety is healthy, but the working nsqds have %d of the %d unfinished messages of %v, such as %s",
+					queued[c], len(owed), c, w.ledger.describe(owed))
 			}
 		}
 		if err == nil {

@@ -39,6 +39,7 @@ type host struct {
 	stopping atomic.Pointer[time.Time]
 
 	started, compacted atomic.Pointer[time.Time] // the last start, and the end of the last compaction; may be nil
+	failedOver         atomic.Pointer[time.Time] // when a holder last began to take over its messages; may be nil
 
 	stored, committed horizon  // a crash and a power failure undo no earlier response
 	observed          *process // belongs to observeHorizons

@@ -39,7 +39,7 @@ func configureInspection(c *config) {
 
 func (w *world) openWithInspection(rng *rand.Rand) {
 	i := inspection{h: w.hosts[0], rng: rng}
-	if err := i.run(); err != nil {
+	if err := i.run(); err != nil && !errors.Is(err, errSlowStart) {
 		w.fail(err)
 	}
 	w.admin.DeleteTopic(w.running, w.everywhere(), inspected.topic) // cleanUp repeats it
@@ -122,17 +122,25 @@ func (i *inspection) publish(delay time.Duration) error {
 	return nil
 }
 
-// restart restarts nsqd at once, so that no failover occurs.
+// errSlowStart ends an inspection, because the channel's messages are divided between two hosts. See longStop.
+var errSlowStart = errors.New("the start took longer than the failover delay")
+
+// restart restarts nsqd at once, so that normally no failover occurs.
 func (i *inspection) restart() error {
 	h, w := i.h, i.h.w
+	began := time.Now()
 	if w.SyncEvery == 1 && i.rng.IntN(3) == 0 {
 		ctxtime.Sleep(w.running, w.CommitInterval)
+		began = time.Now()
 		w.beginPowerFailure(h, true)()
 	} else {
 		w.interrupt(h, i.rng.IntN(3) > 0)
 	}
 	if err := i.awaitCluster(); err != nil {
 		return err
+	}
+	if at := h.failedOver.Load(); at != nil && at.Sub(began) >= w.TakeoverAfter {
+		return errSlowStart
 	}
 	return i.compare(h, "a restart")
 }

@@ -48,7 +48,8 @@ func (w *world) createLateChannel(p *process) {
 
 // noteRetained records which of the new messages depend on a retention.
 func (w *world) noteRetained(p *process, messages []*message) {
-	if !p.lacksChannel.Load() {
+	undecided := w.LateChannel > 0 && !p.prepared.Load() // some actions publish before startClients
+	if !undecided && !p.lacksChannel.Load() {
 		return
 	}
 	w.ledger.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/testkit/simdisk"
@@ -108,6 +109,7 @@ func (h *host) noteCopyState(content []byte) {
 		if state.Importing && primary.httpAddress() == state.Address {
 			h.w.record("%v takes over from %v", h, primary)
 			h.w.ledger.noteFailover(primary, h)
+			primary.failedOver.Store(new(time.Now()))
 		}
 	}
 }
