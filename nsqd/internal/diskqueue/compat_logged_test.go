@@ -167,7 +167,11 @@ func TestSpillWithoutPositionsReportsNoMissingSegment(t *testing.T) {
 		defer r.crash(false)
 		frame := append(binary.BigEndian.AppendUint32(nil, uint32(len(serialMessage(1)))), serialMessage(1)...)
 		for _, segment := range []int64{5, 6} {
-			must(t, Spill(r.log, simdisk.Root, "q7", msglog.Position{Segment: segment}, [][]byte{frame}))
+			stream := r.log.Stream("q7" + StreamSuffix)
+			writes := []msglog.Write{{Data: frame, Messages: 1, Run: stream.NewRun(segment, 0)}}
+			must(t, stream.Admit(writes))
+			stream.Append(writes)
+			must(t, stream.Spill())
 		}
 		q, err := r.open(7, r.log)
 		must(t, err)

@@ -217,11 +217,10 @@ func (q *Queue) adoptLogged(meta storedMeta) storedMeta {
 }
 
 // noteSpill has the meta file follow a spill.
-func (q *Queue) noteSpill(segment int64, created bool) {
+func (q *Queue) noteSpill(created bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.bare = false
-	q.lastSpilled = segment
 	if q.runs != nil { // Open is in progress, and the next change or Close writes the positions
 		return
 	}

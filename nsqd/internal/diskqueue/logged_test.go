@@ -70,8 +70,9 @@ func (r *loggedRig) start() {
 	r.log = msglog.New(msglog.Config{
 		FS: mount, Dir: simdisk.Root, Size: r.logSize, MaxAge: 2 * time.Second, Linger: time.Millisecond, Work: diskwork.New(),
 		Claim: func() error { return nil }, CheckDir: func() error { return nil }, Failed: func(error) {}, IsShared: IsMeta,
-		Store: func(log *msglog.Log, name string, at msglog.Position, parts [][]byte) error {
-			return Spill(log, simdisk.Root, strings.TrimSuffix(name, StreamSuffix), at, parts)
+		Created: func(log *msglog.Log, name string) error { return RecordSegment(log, simdisk.Root, name) },
+		Store: func(name string, at msglog.Position, parts [][]byte) error {
+			return Spill(simdisk.Root, strings.TrimSuffix(name, StreamSuffix), Options{FS: mount}, at, parts)
 		},
 	}, recovery)
 	for i := range r.queues {

@@ -232,8 +232,6 @@ type Queue struct {
 	bare bool                  // the queue has had no file since the meta file last referred to none; only for a Logged queue
 	runs map[int64]*msglog.Run // those of an earlier process, by segment; nil after Open
 
-	lastSpilled int64 // the segment of the last spill since Open began
-
 	batch    *batch // the puts since the last round began
 	running  *batch // the batch of the round in progress; nil if there is none
 	unsynced int64  // number of messages in batch; sealUndone adds one

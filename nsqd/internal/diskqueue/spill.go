@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"strings"
 
@@ -51,9 +50,9 @@ func (s state) reaching(segment int64, released Position) state {
 
 // writeLoggedMeta calls write with the path and the content of the meta file. s may be older than the last spill.
 func (q *Queue) writeLoggedMeta(s state, write func(path string, content []byte) error) error {
-	return q.stream.BetweenSpills(func() error {
+	return q.stream.Describe(func(newest int64, released msglog.Position) error {
+		current := s.reaching(newest, Position(released))
 		q.mu.Lock()
-		current := s.reaching(q.lastSpilled, Position(q.stream.Released()))
 		q.bare = q.bare && current.bare()
 		text := current.padded()
 		if q.closed { // a graceful stop leaves the file as upstream writes it
@@ -72,35 +71,30 @@ func (q *Queue) storeMetaPastLog(s state) bool {
 	}) == nil
 }
 
-// Spill is msglog.Config.Store for the queue called name in dir.
-func Spill(log *msglog.Log, dir, name string, at msglog.Position, parts [][]byte) error {
-	files := newQueue(dir, name, Options{FS: log.FS, Checksums: true})
-	if at.Offset > 0 {
-		return files.storeFrames(at, parts)
-	}
-
-	size, err := files.dir.Size(files.meta())
-	inPlace := errors.Is(err, fs.ErrNotExist) || (err == nil && (size == 0 || size == paddedMeta))
-	if err := files.storeFrames(at, parts); err != nil {
-		return err
-	}
-	logged := newQueue(dir, name, Options{FS: log})
-	s, err := logged.stateReaching(at.Segment, Position(log.Stream(name+StreamSuffix).Released()))
-	if err != nil {
-		return err
-	}
-
-	path, text := files.dir.path(files.meta()), []byte(s.padded())
-	if err := log.Replace(path, text, datadir.Now); err != nil {
-		return err
-	}
-	if err := datadir.Store(log.FS, path, text); err != nil {
-		return err
-	}
-	if inPlace && len(text) == paddedMeta { // storeFrames has synced the directory
+// RecordSegment is msglog.Config.Created. If the stream is that of a queue in dir, it durably moves the tail in the meta
+// file itself to the newest segment.
+func RecordSegment(log *msglog.Log, dir, stream string) error {
+	name, isQueue := strings.CutSuffix(stream, StreamSuffix)
+	if !isQueue {
 		return nil
 	}
-	return files.dir.Sync()
+	q := newQueue(dir, name, Options{FS: log})
+	return log.Stream(stream).Describe(func(newest int64, released msglog.Position) error {
+		s, err := q.stateReaching(newest, Position(released))
+		if err != nil {
+			return err
+		}
+		path, text := q.dir.path(q.meta()), []byte(s.padded())
+		if err := log.Replace(path, text, datadir.Now); err != nil {
+			return err
+		}
+
+		f, err := log.FS.OpenFile(path, os.O_WRONLY)
+		if err == nil && errors.Join(f.SyncData(), f.Close()) == nil { // Spill has synced the directory
+			return nil
+		}
+		return datadir.ReplaceFile(log.FS, path, text) // the fsync may have reported an earlier write
+	})
 }
 
 // stateReaching is state.reaching for the stored positions of a queue that need not be open.
@@ -119,8 +113,10 @@ func (q *Queue) stateReaching(segment int64, released Position) (state, error) {
 	return s, err
 }
 
-// storeFrames durably makes the parts the end of a segment, from the position on. The file system is that beneath the log.
-func (q *Queue) storeFrames(at msglog.Position, parts [][]byte) error {
+// Spill is msglog.Config.Store for the queue called name in dir. o.FS is the file system beneath the log.
+func Spill(dir, name string, o Options, at msglog.Position, parts [][]byte) error {
+	o.Checksums = true
+	q := newQueue(dir, name, o)
 	if at.Offset == 0 { // see create
 		f, err := q.dir.Open(q.meta(), os.O_RDWR|os.O_CREATE)
 		if err != nil {

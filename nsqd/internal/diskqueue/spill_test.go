@@ -17,7 +17,7 @@ func spillMessages(fsys datadir.FS, from, to int) error {
 	for _, message := range nsqMessages(from, to) {
 		parts = append(parts, append([]byte{0, 0, 0, byte(len(message))}, message...))
 	}
-	return newQueue(simdisk.Root, "t", Options{FS: fsys, Checksums: true}).storeFrames(msglog.Position{Offset: int64(from) * nsqFrameSize}, parts)
+	return Spill(simdisk.Root, "t", Options{FS: fsys}, msglog.Position{Offset: int64(from) * nsqFrameSize}, parts)
 }
 
 func TestSpillSucceedsAfterItsChecksumsWereLost(t *testing.T) {

@@ -63,6 +63,7 @@
 // # Concurrency
 //
 // One round runs at a time, in a goroutine that waits for a commit. The locks are acquired in this order:
-// Log.relieving, Stream.spilling, smallFile.writing, Log.writing, writer.sizing, Log.mu. Log.mu is never held during
-// I/O, and the caller of a method that does no I/O may hold a mutex. All background I/O runs in Config.Work, and Close waits for it.
+// Log.relieving, Stream.spilling, Stream.describing, smallFile.writing, Log.writing, writer.sizing, Log.mu. Log.mu is
+// never held during I/O, and the caller of a method that does no I/O may hold a mutex. All background I/O runs in
+// Config.Work, and Close waits for it.
 package msglog

@@ -14,7 +14,7 @@ import (
 	"nsqraft/nsqd/internal/iolock"
 )
 
-// A Config describes a Log. All fields but IsShared, Full and Credit are required.
+// A Config describes a Log. All fields but Created, IsShared, Full and Credit are required.
 type Config struct {
 	FS  datadir.FS
 	Dir string
@@ -28,8 +28,12 @@ type Config struct {
 	// Linger is how long a change with the urgency datadir.Soon waits for the commit of another.
 	Linger time.Duration
 
-	// Store durably makes the parts the end of a segment of the named stream of l, from the position on.
-	Store func(l *Log, name string, at Position, parts [][]byte) error
+	// Store durably makes the parts the end of a segment of the named stream, from the position on.
+	Store func(name string, at Position, parts [][]byte) error
+
+	// Created follows the calls of Store that have begun a file of the named stream. The log keeps those bytes unless
+	// it returns nil; see Stream.Describe.
+	Created func(l *Log, name string) error
 
 	// IsShared reports whether a program that ignores the log reads the small file at path. A power failure then leaves
 	// it with an earlier content at worst, but not empty.

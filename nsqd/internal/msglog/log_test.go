@@ -72,7 +72,7 @@ func (r *rig) open() error {
 		FS: timedFS{mount, r}, Dir: simdisk.Root, Size: r.size, MaxAge: time.Hour, Work: diskwork.New(),
 		Claim: func() error { return nil }, Failed: func(error) {},
 		CheckDir: func() error { return map[bool]error{true: fs.ErrNotExist}[r.lost] },
-		Store: func(_ *Log, name string, at Position, parts [][]byte) error {
+		Store: func(name string, at Position, parts [][]byte) error {
 			return StoreFile(mount, pathOf(name), at.Offset, parts)
 		},
 	}, recovery)
@@ -293,7 +293,7 @@ func TestLogLeavesTheSpaceForItsSpills(t *testing.T) {
 func TestSharedBodiesOweABoundedSpace(t *testing.T) {
 	r, body := newRig(t, 1, 32<<20), make([]byte, 8<<20)
 	r.disk.Resize(1 << 40)
-	r.log.config.Store = func(*Log, string, Position, [][]byte) error { return nil }
+	r.log.config.Store = func(string, Position, [][]byte) error { return nil }
 	for i := range 200 {
 		s := r.log.Stream(fmt.Sprint("channel", i))
 		writes := []Write{{Data: body, Run: s.NewRun(0, 0)}}
@@ -316,7 +316,7 @@ func TestCreditAdmitsAppendsWhileSpillsFail(t *testing.T) {
 			defer r.crash(false)
 			r.disk.Resize(1 << 40)
 			r.log.config.Credit = func() int64 { return credit }
-			r.log.config.Store = func(*Log, string, Position, [][]byte) error { return syscall.ENOSPC }
+			r.log.config.Store = func(string, Position, [][]byte) error { return syscall.ENOSPC }
 			r.log.relieving.Lock() // the spills fail only after the last append
 			for i := 0; i < tt.streams && r.log.Owed() < maxOwed; i++ {
 				r.must(r.write(fmt.Sprint(i), body))

@@ -1,6 +1,7 @@
 package msglog
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -88,10 +89,13 @@ func (l *Log) updateFile(path string, content []byte) error {
 		return err
 	}
 	_, err = f.Write(content)
-	if err == nil && l.config.IsShared != nil && l.config.IsShared(path) {
-		err = f.Sync()
+	if l.config.IsShared == nil || !l.config.IsShared(path) {
+		return datadir.Install(l.FS, f, path, err)
 	}
-	return datadir.Install(l.FS, f, path, err)
+	if err := datadir.Install(l.FS, f, path, cmp.Or(err, f.Sync())); err != nil {
+		return err
+	}
+	return l.SyncDir(l.config.Dir) // a later fsync of the file then suffices
 }
 
 // overwrite writes the content at the start of an existing file, without an fsync.

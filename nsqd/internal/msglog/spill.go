@@ -25,34 +25,59 @@ func (s *Stream) Spill() error {
 		return err
 	}
 
-	var err error
-	var last *Run
-	created := false
-	for _, r := range slices.Clone(s.runs) {
-		extents := r.view.Extents[:len(r.view.Extents)-len(r.view.From(r.logged))]
-		isFirst := len(s.runs) > 0 && s.runs[0] == r // the stored bytes of a stream have no gap
-		if !isFirst || r.segment < s.released.Segment || len(extents) == 0 {
-			continue
+	written, created, err := s.writeRunsUnlocking()
+	if created != nil && l.config.Created != nil {
+		s.newest = created.segment
+		if errCreated := l.callUnlocking(func() error { return l.config.Created(l, s.name) }); errCreated != nil {
+			written, err = nil, errCreated
 		}
-		r.hasFile = true
-		if err = l.callUnlocking(func() error { return s.store(r.segment, extents) }); err != nil {
-			break
-		}
-		r.storedLocked(len(extents))
-		last, created = r, created || extents[0].Offset == 0
+	}
+	s.storing = nil
+	for _, w := range written {
+		w.run.storedLocked(w.extents)
 	}
 	s.failed = err != nil
 	spilled := s.spilled
 	l.mu.Unlock()
 
-	if last != nil && spilled != nil {
-		spilled(last.segment, created)
+	if len(written) > 0 && spilled != nil {
+		spilled(created != nil)
 	}
 	if err != nil {
 		err = fmt.Errorf("write the messages of %s from the message log to their file: %w", s.name, err)
 		l.config.Failed(err)
 	}
 	return err
+}
+
+// A writtenRun is a run whose first extents are durable in its file.
+type writtenRun struct {
+	run     *Run
+	extents int
+}
+
+// writeRunsUnlocking writes the committed extents of the runs that are not released, up to the first error. created is
+// the last run whose file it has begun, or nil.
+func (s *Stream) writeRunsUnlocking() (written []writtenRun, created *Run, err error) {
+	whole := make(map[*Run]bool)
+	for _, r := range slices.Clone(s.runs) {
+		extents := r.view.Extents[:len(r.view.Extents)-len(r.view.From(r.logged))]
+		next := slices.IndexFunc(s.runs, func(r *Run) bool { return !whole[r] })
+		isNext := next >= 0 && s.runs[next] == r // the stored bytes of a stream have no gap
+		if !isNext || r.segment < s.released.Segment || len(extents) == 0 {
+			continue
+		}
+		r.hasFile, s.storing = true, r
+		if err := s.log.callUnlocking(func() error { return s.store(r.segment, extents) }); err != nil {
+			return written, created, err
+		}
+		written = append(written, writtenRun{r, len(extents)})
+		whole[r] = len(extents) == len(r.view.Extents)
+		if extents[0].Offset == 0 {
+			created = r
+		}
+	}
+	return written, created, nil
 }
 
 // store durably appends extents to the file of a segment.
@@ -65,7 +90,7 @@ func (s *Stream) store(segment int64, extents []Extent) error {
 	if err := c.CheckDir(); err != nil {
 		return err
 	}
-	if err := c.Store(s.log, s.name, Position{segment, extents[0].Offset}, parts); err != nil {
+	if err := c.Store(s.name, Position{segment, extents[0].Offset}, parts); err != nil {
 		return err
 	}
 	return c.CheckDir() // otherwise the file may be in another directory than the log
@@ -89,16 +114,26 @@ func (r *Run) storedLocked(n int) {
 }
 
 // AwaitSpill returns when no spill of a released segment is in progress, so that its file can be removed.
+// It does not wait for the spills of later segments, which may follow each other without a pause.
 func (s *Stream) AwaitSpill() {
-	s.spilling.Lock()
-	defer s.spilling.Unlock()
+	s.log.mu.Lock()
+	released := s.storing != nil && s.storing.segment < s.released.Segment
+	s.log.mu.Unlock()
+	if released {
+		s.spilling.Lock()
+		defer s.spilling.Unlock()
+	}
 }
 
-// BetweenSpills calls f while no spill of the stream is in progress. f must not wait for one.
-func (s *Stream) BetweenSpills(f func() error) error {
-	s.spilling.Lock()
-	defer s.spilling.Unlock()
-	return f()
+// Describe serializes the writers of a small file that describes the stream's files: its owner, and Config.Created. f
+// receives the newest segment for which a spill of this process has created a file, or 0. It must not wait for a spill.
+func (s *Stream) Describe(f func(newest int64, released Position) error) error {
+	s.describing.Lock()
+	defer s.describing.Unlock()
+	s.log.mu.Lock()
+	newest, released := s.newest, s.released
+	s.log.mu.Unlock()
+	return f(newest, released)
 }
 
 // relieve spills the largest streams until the runs take at most half of their bounds. It writes one file at a time, so

@@ -19,25 +19,28 @@ func (p Position) before(o Position) bool {
 }
 
 // A Stream is the log's state of one disk queue or append-only file. It has one owner, whose calls of Admit and Append
-// must not overlap. Only Admit, Sync, Spill, AwaitSpill and BetweenSpills do I/O or wait for it.
+// must not overlap. Only Admit, Sync, Spill, AwaitSpill and Describe do I/O or wait for it.
 type Stream struct {
 	// Read-only.
 	log  *Log
 	name string
 
 	spilling    iolock.Mutex
+	describing  iolock.Mutex
 	awaitsSpill atomic.Bool
 
 	// Guarded by Log.mu.
 	runs             []*Run // those with extents, in order
 	file             *Run   // the only run of an append-only file; may be nil
+	storing          *Run   // the last run that the spill in progress has written to; may be nil
 	released, stored Position
+	newest           int64  // see Describe
 	bytes            int64  // of the extents
 	last, lastAppend uint64 // changes
 	listed           bool   // it is in Log.streams
 	pending          bool   // it is in Log.pending
 	failed           bool   // the last spill has failed
-	spilled          func(segment int64, created bool)
+	spilled          func(created bool)
 }
 
 // A Run is the end of one segment, as far as its file lacks it. Its methods do no I/O.
@@ -84,9 +87,8 @@ func (l *Log) selectStreams(match func(*Stream) bool) (list []*Stream) {
 }
 
 // Adopt returns the released position and the runs that an earlier process has left, by segment. From now on, spilled
-// is called at the end of each spill, with its last segment and whether it has created a file. spilled must not wait
-// for a call of the Stream.
-func (s *Stream) Adopt(spilled func(segment int64, created bool)) (released Position, runs map[int64]*Run) {
+// is called after each spill, with whether that has created a file. It must not wait for a call of the Stream.
+func (s *Stream) Adopt(spilled func(created bool)) (released Position, runs map[int64]*Run) {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
 	s.spilled = spilled
@@ -225,13 +227,6 @@ func (s *Stream) Release(upTo Position) {
 		s.changedLocked()
 		s.dropReleasedLocked()
 	}
-}
-
-// Released returns the latest position of Release.
-func (s *Stream) Released() Position {
-	s.log.mu.Lock()
-	defer s.log.mu.Unlock()
-	return s.released
 }
 
 // dropReleasedLocked frees the runs before the released segment. An uncommitted run stays, so that every acknowledged

@@ -61,7 +61,7 @@ func TestUncommittedOriginsSurviveAFailedWriteback(t *testing.T) {
 		journal := msglog.New(msglog.Config{
 			FS: mount, Dir: simdisk.Root, Size: 1 << 20, MaxAge: time.Hour, Work: diskwork.New(),
 			Claim: func() error { return nil }, CheckDir: func() error { return nil }, Failed: func(error) {},
-			Store: func(_ *msglog.Log, name string, at msglog.Position, parts [][]byte) error {
+			Store: func(name string, at msglog.Position, parts [][]byte) error {
 				return msglog.StoreFile(mount, simdisk.Root+"/"+name, at.Offset, parts)
 			},
 		}, msglog.Recovery{})

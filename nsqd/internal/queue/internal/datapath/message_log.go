@@ -185,12 +185,13 @@ func (d *Directory) startLog(dir string, size int64, recovery msglog.Recovery) e
 	}
 	d.messages = msglog.New(msglog.Config{
 		FS: d.base, Dir: dir, Size: size, MaxAge: d.opts.SyncTimeout, Linger: d.linger(), CheckDir: checkDir, Work: d.work,
-		Full: datadir.FullError(d.base), Credit: d.disk.MoveReserve().Credit, IsShared: diskqueue.IsMeta,
+		Full: datadir.FullError(d.base), Credit: d.disk.MoveReserve().Credit,
+		IsShared: diskqueue.IsMeta, Created: func(log *msglog.Log, name string) error { return diskqueue.RecordSegment(log, dir, name) },
 		Claim:  func() error { return cmp.Or(d.metadata.setClaim(currentClaim), d.base.SyncDir(dir)) }, // an earlier attempt may lack only that
 		Failed: func(err error) { d.disk.Health().Failed(logName, err) },
-		Store: func(log *msglog.Log, name string, at msglog.Position, parts [][]byte) error {
+		Store: func(name string, at msglog.Position, parts [][]byte) error {
 			if queue, ok := strings.CutSuffix(name, diskqueue.StreamSuffix); ok {
-				return diskqueue.Spill(log, dir, queue, at, parts)
+				return diskqueue.Spill(dir, queue, diskqueue.Options{FS: d.base}, at, parts)
 			}
 			return msglog.StoreFile(d.base, d.Path(name), at.Offset, parts)
 		},
