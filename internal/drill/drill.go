@@ -26,6 +26,9 @@ const (
 	warmUp = 2 * time.Second
 	// liveWarmUp is added to warmUp on a cluster that is in use, so that the workload's first calls can time out.
 	liveWarmUp = 2 * time.Second
+
+	// liveUnique and liveReaders are the defaults of those workload.Options on a cluster that is in use.
+	liveUnique, liveReaders = 5, 1
 	// pauseBetweenDrills is the fault-free pause between two drills.
 	pauseBetweenDrills = time.Second
 	// backoffEnds is how long members keep extended Raft timeouts after repeated delays. The bounds
@@ -84,6 +87,9 @@ var ErrLeft = errors.New("cleanup failed")
 func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 	o.Load.Seed = o.Seed
 	o.Load.Stock = o.Stock
+	if o.GoesOn { // a TLS handshake and a consistent lookup are expensive, and the cluster has its own load
+		o.Load.Unique, o.Load.Readers = cmp.Or(o.Load.Unique, liveUnique), cmp.Or(o.Load.Readers, liveReaders)
+	}
 	if o.Watch {
 		o.Load.Sessions, o.Load.Unique, o.Load.Mutators, o.Load.Messages = -1, -1, -1, -1
 	}
