@@ -29,6 +29,7 @@ const (
 
 	// liveUnique and liveReaders are the defaults of those workload.Options on a cluster that is in use.
 	liveUnique, liveReaders = 5, 1
+
 	// pauseBetweenDrills is the fault-free pause between two drills.
 	pauseBetweenDrills = time.Second
 	// backoffEnds is how long members keep extended Raft timeouts after repeated delays. The bounds
