@@ -53,11 +53,11 @@ func recordContention(rec *history.Recorder) (stop func()) {
 	wg.Go(func() {
 		from := rec.Now()
 		for ctxtime.Sleep(ctx, contentionInterval) {
-			to := rec.Now()
 			r, err := meter.Read()
 			if err != nil {
 				continue // the next reading covers this interval too
 			}
+			to := rec.Now() // afterwards, because the reading itself may have waited
 			rec.Contention(history.Contention{From: from, To: to, Waited: r.Waited, Foreign: r.Foreign})
 			from = to
 		}

@@ -55,7 +55,7 @@ func CheckContext(ctx context.Context, run *Run, l Limits) []Claim {
 		checkBounds,
 	}
 
-	saturation := e.saturatedLive(interval{0, run.Header.Length})
+	saturation := e.overloadedLive()
 	var claims []Claim
 	for _, check := range checkers {
 		start := time.Now()

@@ -85,7 +85,7 @@ func (e *evidence) saturated(span interval) *starvation {
 // saturatedLive is like saturated, but returns nil if nsqdrill has started the cluster as local processes. A
 // saturated host can make any call to a live cluster fail, so the failure proves nothing about that cluster.
 func (e *evidence) saturatedLive(span interval) *starvation {
-	if env := e.run.Header.Env; env != "hooks" && env != "compose" {
+	if !e.isLive() {
 		return nil
 	}
 	return e.saturated(span)
@@ -111,12 +111,30 @@ func (r *Run) Saturated() bool {
 	return e.saturated(interval{0, r.Header.Length}) != nil
 }
 
-// ForeignShare returns the share of the CPUs that other programs used during the run, and whether that
-// is enough to delay the cluster. The share is 0 if it was not measured.
-func (r *Run) ForeignShare() (share float64, significant bool) {
-	s := (&evidence{run: r}).starvationIn(interval{0, r.Header.Length})
-	return s.share, s.share >= minForeignShare
+// overloadFactor is the mean number of runnable threads per core above which a machine is overloaded.
+const overloadFactor = 2
+
+// Overloaded returns the share of the CPUs that other programs used during the run, and whether they overloaded
+// the machine. The number of runnable threads alone does not show that, because it includes the cluster and the workload.
+func (r *Run) Overloaded() (share float64, overloaded bool) {
+	h := &r.Header
+	s := (&evidence{run: r}).starvationIn(interval{0, h.Length})
+	queues := h.Cores > 0 && h.Runnable > float64(overloadFactor*h.Cores)
+	return s.share, queues && s.share >= minForeignShare
 }
+
+// overloadedLive returns the starvation of a whole live drill if its host was overloaded or saturated, and otherwise nil.
+// The cluster may share that host, and the waits of its daemons are not measured.
+func (e *evidence) overloadedLive() *starvation {
+	whole := interval{0, e.run.Header.Length}
+	if _, overloaded := e.run.Overloaded(); overloaded && e.isLive() {
+		return new(e.starvationIn(whole))
+	}
+	return e.saturatedLive(whole)
+}
+
+// isLive reports whether the daemons are not processes of nsqdrill.
+func (e *evidence) isLive() bool { return e.run.Header.Env == "hooks" || e.run.Header.Env == "compose" }
 
 // RecoveryTimeout is how long nsqdrill waits for a healthy cluster after a fault has ended.
 const RecoveryTimeout = time.Minute

@@ -134,3 +134,28 @@ func TestShortSaturationExcusesOnlyTheLiveFailuresNearIt(t *testing.T) {
 		}
 	}
 }
+
+func TestOverloadedHostOfALiveDrillExcusesAMissedBound(t *testing.T) {
+	for name, tt := range map[string]struct {
+		env      string
+		foreign  time.Duration // percent
+		runnable float64
+		cores    int
+		want     Status
+	}{
+		"overloaded":        {"hooks", 60, 11, 2, Inconclusive},
+		"local cluster":     {"processes", 60, 11, 2, Missed},
+		"its own threads":   {"hooks", 10, 11, 2, Missed},
+		"no queue":          {"hooks", 60, 4, 2, Missed},
+		"unknown CPU count": {"hooks", 60, 11, 0, Missed},
+	} {
+		s := &script{*brokenLinkRun("follower-pause", "pause", "n3", func(op *Op, _ time.Duration) bool {
+			return op.Call/time.Second == 2 && op.Call%time.Second < 600*ms
+		})}
+		s.contended(0, 9_000, 20, tt.foreign)
+		s.Header.Env, s.Header.Runnable, s.Header.Cores = tt.env, tt.runnable, tt.cores
+		if got := claims(s.done())["drill/follower-pause/writes"].Status; got != tt.want {
+			t.Errorf("%s: the bound is %s, want %s", name, got, tt.want)
+		}
+	}
+}

@@ -46,16 +46,11 @@ func customText(r *Report) string {
 	}
 }
 
-// overloadFactor is the mean number of runnable threads per core above which a machine is
-// overloaded.
-const overloadFactor = 2
-
-// overloadText states that other programs overloaded the machine, or returns "" if they did not. The number
-// of runnable threads alone does not show that, because it includes the cluster and the workload.
+// overloadText states that other programs overloaded the machine, or returns "" if they did not.
 func overloadText(run *history.Run) string {
 	h := &run.Header
-	share, significant := run.ForeignShare()
-	if !significant || h.Cores == 0 || h.Runnable <= float64(overloadFactor*h.Cores) {
+	share, overloaded := run.Overloaded()
+	if !overloaded {
 		return ""
 	}
 	return fmt.Sprintf("The machine was overloaded: other programs used %.0f %% of its %s, "+
