@@ -98,6 +98,10 @@ func (f *finding) attributeTo(s *starvation) {
 	if violatesSafety || len(failures) == 0 {
 		return
 	}
+	if rest, ofDrill := strings.CutPrefix(f.ID, "drill/"); ofDrill { // s names the last drill of the run
+		s = new(*s)
+		s.drill, _, _ = strings.Cut(rest, "/")
+	}
 	count := f.violations
 	f.violations, f.missed, f.Violations, f.late, f.Narrow = 0, 0, nil, nil, false
 	for i := range count {

@@ -154,8 +154,9 @@ func TestOverloadedHostOfALiveDrillExcusesAMissedBound(t *testing.T) {
 		})}
 		s.contended(0, 9_000, 20, tt.foreign)
 		s.Header.Env, s.Header.Runnable, s.Header.Cores = tt.env, tt.runnable, tt.cores
-		if got := claims(s.done())["drill/follower-pause/writes"].Status; got != tt.want {
-			t.Errorf("%s: the bound is %s, want %s", name, got, tt.want)
+		got := claims(s.done())["drill/follower-pause/writes"]
+		if got.Status != tt.want || (tt.want == Inconclusive && !slices.Equal(got.Starved, []string{"follower-pause"})) {
+			t.Errorf("%s: the bound is %s for the drills %q, want %s", name, got.Status, got.Starved, tt.want)
 		}
 	}
 }
