@@ -182,6 +182,36 @@ func TestSpillWithoutPositionsReportsNoMissingSegment(t *testing.T) {
 	})
 }
 
+func TestFailedRecordOfASegmentCausesNoDamageReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLoggedRig(t, seeded.Rand(t, 1, 0), 1<<20, int64(len(serialMessage(1))+prefix))
+		defer r.crash(false)
+		q := r.queues[0]
+		must(t, q.Put(serialMessage(1), serialMessage(1)))
+		r.errRecorded = errors.New("the fsync has failed")
+		if q.stream.Spill() == nil {
+			t.Fatal("the spill has succeeded")
+		}
+		r.errRecorded = nil
+		for range 2 {
+			_, err := q.Next(1, 1)
+			must(t, err)
+		}
+		q.Release(2)
+		must(t, r.stop())
+		r.start()
+		if d := r.damage.Load(); d != nil || r.queues[0].Depth() != 0 {
+			t.Errorf("the queue has depth %d, and reported %v", r.queues[0].Depth(), d)
+		}
+	})
+}
+
+func TestMetaFileMayEndWithZeros(t *testing.T) {
+	if s, err := parseState([]byte("3\n0,0\n2,67\n\x00\x00")); err != nil || s != (state{depth: 3, tail: Position{2, 67}}) {
+		t.Errorf("got %q, %v", s, err)
+	}
+}
+
 func TestStateReachesASpilledSegment(t *testing.T) {
 	backlog := state{depth: 7, released: Position{2, 10}, tail: Position{3, 20}}
 	for name, tt := range map[string]struct {

@@ -64,7 +64,8 @@
 //
 // On a full disk, the positions can be written only after consumed segments are removed. The
 // meta file is then truncated before the removal and rewritten after it. If Open finds it
-// empty, the queue reads all remaining segments. With a log, the file is overwritten in place instead.
+// empty, the queue reads all remaining segments. With a log, the file is overwritten in place instead,
+// and is truncated only if that fails too.
 //
 // If the file system has a log, a commit of that log replaces each of these fsyncs.
 //

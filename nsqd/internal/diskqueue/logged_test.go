@@ -38,6 +38,8 @@ type loggedRig struct {
 	log     *msglog.Log
 	queues  [3]*Queue // the last one releases in rounds, as a topic does
 	damage  atomic.Pointer[Damage]
+
+	errRecorded error // is added to the result of RecordSegment
 }
 
 func newLoggedRig(t *testing.T, rng *rand.Rand, logSize, maxBytesPerFile int64) *loggedRig {
@@ -70,7 +72,9 @@ func (r *loggedRig) start() {
 	r.log = msglog.New(msglog.Config{
 		FS: mount, Dir: simdisk.Root, Size: r.logSize, MaxAge: 2 * time.Second, Linger: time.Millisecond, Work: diskwork.New(),
 		Claim: func() error { return nil }, CheckDir: func() error { return nil }, Failed: func(error) {}, IsShared: IsMeta,
-		Created: func(log *msglog.Log, name string) error { return RecordSegment(log, simdisk.Root, name) },
+		Created: func(log *msglog.Log, name string) error {
+			return errors.Join(RecordSegment(log, simdisk.Root, name), r.errRecorded)
+		},
 		Store: func(name string, at msglog.Position, parts [][]byte) error {
 			return Spill(simdisk.Root, strings.TrimSuffix(name, StreamSuffix), Options{FS: mount}, at, parts)
 		},

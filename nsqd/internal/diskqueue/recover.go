@@ -77,6 +77,7 @@ func (s state) firstUnused() int64 {
 
 // parseState parses a meta file. In a valid state, the released position is never after the tail.
 func parseState(text []byte) (s state, err error) {
+	text = bytes.TrimRight(text, "\x00") // a crash can interrupt datadir.StoreOrEmpty after it has extended the file
 	lines := bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
 	if len(lines) != 3 {
 		return state{}, fmt.Errorf("found %d lines, expected 3", len(lines))
@@ -288,7 +289,7 @@ func (q *Queue) recoverSegments(meta storedMeta, complete bool, missing []*Damag
 	}
 
 	// The recorded depth counts the messages between the recorded positions. It is trusted only if all their data is
-	// present, and if reading starts at the recorded position. A negative depth cannot be correct.
+	// present, and if reading starts at the recorded position. A negative depth is unknown.
 	trusted := complete && meta.depth >= 0 && meta.released == q.head
 	lost, err := q.countMessages(meta, trusted, len(missing) > 0)
 	if err != nil {

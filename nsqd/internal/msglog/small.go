@@ -105,7 +105,7 @@ func (l *Log) Record(path string, content []byte) (await func(datadir.Urgency) e
 	return func(u datadir.Urgency) error { return l.await(change, u) }
 }
 
-// Replace implements datadir.Journal for a file in Config.Dir. It also updates the file itself without an fsync,
+// Replace implements datadir.Journal for a file in Config.Dir. It also updates the file itself, but not durably,
 // for programs that ignore the log. With datadir.Soon, that update may follow later.
 func (l *Log) Replace(path string, content []byte, u datadir.Urgency) error {
 	if !l.isSmall(len(content)) {

@@ -9,7 +9,8 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 )
 
-// This file copies the committed content of a small file to the file itself, without an fsync.
+// This file copies the committed content of a small file to the file itself. Only the replacement of a shared file
+// needs an fsync; see Config.IsShared.
 
 var errNotInPlace = errors.New("the file cannot be updated in place")
 

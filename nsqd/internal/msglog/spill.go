@@ -26,9 +26,8 @@ func (s *Stream) Spill() error {
 	}
 
 	written, created, err := s.writeRunsUnlocking()
-	if created != nil && l.config.Created != nil {
-		s.newest = created.segment
-		if errCreated := l.callUnlocking(func() error { return l.config.Created(l, s.name) }); errCreated != nil {
+	if created != nil {
+		if errCreated := s.reportCreatedUnlocking(created.segment); errCreated != nil {
 			written, err = nil, errCreated
 		}
 	}
@@ -48,6 +47,22 @@ func (s *Stream) Spill() error {
 		l.config.Failed(err)
 	}
 	return err
+}
+
+// reportCreatedUnlocking calls Config.Created. The owner learns of the files first, because that call changes their
+// description even if it fails.
+func (s *Stream) reportCreatedUnlocking(segment int64) error {
+	s.newest = max(s.newest, segment)
+	l, spilled := s.log, s.spilled
+	return l.callUnlocking(func() error {
+		if spilled != nil {
+			spilled(false)
+		}
+		if l.config.Created == nil {
+			return nil
+		}
+		return l.config.Created(l, s.name)
+	})
 }
 
 // A writtenRun is a run whose first extents are durable in its file.

@@ -87,7 +87,8 @@ func (l *Log) selectStreams(match func(*Stream) bool) (list []*Stream) {
 }
 
 // Adopt returns the released position and the runs that an earlier process has left, by segment. From now on, spilled
-// is called after each spill, with whether that has created a file. It must not wait for a call of the Stream.
+// is called after each spill, with whether that has created a file, and with false before Config.Created. It must not
+// wait for a call of the Stream.
 func (s *Stream) Adopt(spilled func(created bool)) (released Position, runs map[int64]*Run) {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()

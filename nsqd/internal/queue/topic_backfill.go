@@ -91,7 +91,8 @@ func (b *backfill) run() {
 	if b.snapshot != nil {
 		b.snapshot.Close()
 		if b.snapshot.damaged { // nothing else reads the retained messages; see passRetained for the restored ones
-			b.topic.env.log.Error("TOPIC("+b.topic.name+"): skipped corrupt retained messages; a replica restores them", "channel", b.to.name)
+			b.topic.env.log.Error("TOPIC("+b.topic.name+"): skipped corrupt retained messages; they are lost unless a replica has them",
+				"channel", b.to.name)
 			b.topic.env.disk.Health().Damaged()
 		}
 	}

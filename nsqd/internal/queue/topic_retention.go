@@ -58,6 +58,9 @@ func (t *Topic) retainLocked() *retention {
 		r := &retention{topic: t, opened: make(chan struct{}), done: make(chan struct{}), deleted: make(map[string]bool)}
 		r.ctx, r.end = context.WithCancel(t.env.stopping)
 		t.retention = r
+		for _, c := range t.channels { // they may have been late for an earlier retention
+			c.isLate = false
+		}
 		t.starting++
 		t.updateDestinationsLocked()
 		t.noteCreatedLocked("")
