@@ -3,7 +3,6 @@ package compat
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -115,11 +114,7 @@ func TestUpstreamFindsTheSpilledBacklogAfterACrash(t *testing.T) {
 	wantDeliveredOnce(t, d, "t", "c", []string{"finished"}) // its segment never gets a file
 	d.Publish("t", "backlog")
 	harness.Eventually(t, time.Minute, "the meta file counts the backlog", func() error {
-		meta, err := os.ReadFile(filepath.Join(data, "t:c.diskqueue.meta.dat"))
-		if err == nil && !strings.HasPrefix(string(meta), "1\n") {
-			err = fmt.Errorf("it has %q", meta)
-		}
-		return err
+		return harness.WantStoredDepth(data, "t:c", 1)
 	})
 	d.Kill()
 	wantDeliveredOnce(t, harness.StartNSQDWith(t, "stock", []string{"--data-path=" + data}), "t", "c", []string{"backlog"})

@@ -266,11 +266,7 @@ func TestNSQDReclaimsFinishedMessagesOnAFullDisk(t *testing.T) {
 	}
 	harness.AwaitDrained(t, d, "read", "c")
 	harness.Eventually(t, harness.PropagationTimeout, "the queue's metadata records a depth of 0", func() error {
-		meta, err := os.ReadFile(filepath.Join(v.Dir, "read:c.diskqueue.meta.dat"))
-		if err == nil && !strings.HasPrefix(string(meta), "0\n") {
-			err = fmt.Errorf("the metadata is %q", meta)
-		}
-		return err
+		return harness.WantStoredDepth(v.Dir, "read:c", 0)
 	})
 	v.Fill()
 	harness.Eventually(t, harness.PropagationTimeout, "a publish to another topic succeeds", func() error {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -201,11 +200,7 @@ func (s *site) awaitBacklogInFiles(b *broker, messages int) {
 	s.t.Helper()
 	for _, channel := range channels {
 		s.await("the files of "+channel+" have the backlog", func() error {
-			meta, err := os.ReadFile(filepath.Join(b.data, "t:"+channel+".diskqueue.meta.dat"))
-			if err == nil && !strings.HasPrefix(string(meta), fmt.Sprintln(messages)) {
-				err = fmt.Errorf("the meta file has %q", meta)
-			}
-			return err
+			return harness.WantStoredDepth(b.data, "t:"+channel, messages)
 		})
 	}
 }

@@ -2,6 +2,7 @@ package harness
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -160,3 +161,16 @@ var backendDepth = regexp.MustCompile(`be-depth: \d+ *`)
 // clientLines matches consecutive client lines in the text form of /stats: the consumers of one
 // channel, or all producers. Upstream lists them in random order.
 var clientLines = regexp.MustCompile(`(?m)(^ +\[V2 .*\n)+`)
+
+// WantStoredDepth returns an error unless the meta file of the named disk queue in dir has the given depth.
+func WantStoredDepth(dir, queue string, want int) error {
+	meta, err := os.ReadFile(filepath.Join(dir, queue+".diskqueue.meta.dat"))
+	if err != nil {
+		return err
+	}
+	var depth int
+	if _, err := fmt.Sscanf(string(meta), "%d\n", &depth); err != nil || depth != want { // as upstream nsqd reads it
+		return fmt.Errorf("the meta file has %q", meta)
+	}
+	return nil
+}
