@@ -11,8 +11,8 @@ import (
 // a leader can update it. Raft would refuse, so a running majority could remain without a leader.
 //
 // Raft uses the sender's ID only for that check, and still compares the terms and the logs. Those
-// comparisons are what keeps an election safe (section 4.1 of the Raft dissertation). While this server
-// has a leader, the check remains, so that a removed server cannot depose that leader.
+// comparisons keep an election safe (section 4.1 of the Raft dissertation). While this server has a
+// leader, the check remains, so that a removed server cannot depose that leader.
 func (t *Transport) admitCandidate(header *raft.RPCHeader) {
 	r := t.raft.Load()
 	if r == nil {
