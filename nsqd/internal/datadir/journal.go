@@ -16,11 +16,12 @@ type Journal interface {
 	// the log has appended to it. The Appender is valid until the file is changed in another way. It does no I/O.
 	OpenEnd(path string, size int64) Appender
 
-	// Replace durably sets the content of a small file, or removes the file if content is nil. After an error, the
-	// change may still take effect. The caller must not modify content afterwards.
-	Replace(path string, content []byte, u Urgency) error
-	// Record is like Replace, but does no I/O. The content is durable once await has returned nil, and reaches the
-	// file itself by the time the log is closed. The content must be at most 256 bytes long.
+	// Replace sets the content of a small file, or removes the file if content is nil. It does no I/O. The change is
+	// durable once await has returned nil, and may take effect after an error too. Contents of up to 256 bytes apply
+	// in the order of the calls of Replace. The caller must not modify content afterwards.
+	Replace(path string, content []byte) (await func(Urgency) error)
+	// Record is like Replace, but the content reaches the file itself only by the time the log is closed. The content
+	// must be at most 256 bytes long.
 	Record(path string, content []byte) (await func(Urgency) error)
 	// Recorded returns the content that the log has for a small file, if any. nil means that the file is removed.
 	Recorded(path string) (content []byte, ok bool)

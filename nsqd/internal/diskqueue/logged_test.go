@@ -493,3 +493,21 @@ func TestReleasedPositionInAMissingSegmentHidesNoLaterMessage(t *testing.T) {
 		}
 	})
 }
+
+// With the released locks, positions that lingered under one would also stop the clock of a test forever.
+func TestLingeringPositionsDelayNoSpill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLoggedRig(t, seeded.Rand(t, 1, 0), 1<<20, 1<<20)
+		defer r.crash(false)
+		q := r.queues[0]
+		must(t, errors.Join(q.Put(serialMessage(1)), r.log.Commit()))
+		began, saved := time.Now(), make(chan error)
+		go func() { saved <- q.replaceMeta(state{}, datadir.Soon) }()
+		synctest.Wait()
+
+		must(t, errors.Join(q.stream.Spill(), <-saved))
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the spill has waited %v for the positions", waited)
+		}
+	})
+}

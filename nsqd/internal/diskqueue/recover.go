@@ -145,7 +145,12 @@ func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 // previous content until the directory is synced. That only repeats messages; see also syncBeforeRemoval.
 func (q *Queue) replaceMeta(s state, u datadir.Urgency) error {
 	if q.Logged() {
-		return q.writeLoggedMeta(s, func(path string, content []byte) error { return q.dir.journal().Replace(path, content, u) })
+		var await func(datadir.Urgency) error
+		q.writeLoggedMeta(s, func(path string, content []byte) error { // cannot fail
+			await = q.dir.journal().Replace(path, content)
+			return nil
+		})
+		return await(u) // which may linger, and so must not keep a spill from recording its segment
 	}
 
 	err := q.replaceText(q.meta(), []byte(s.String()))

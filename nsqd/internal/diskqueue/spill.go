@@ -85,7 +85,7 @@ func RecordSegment(log *msglog.Log, dir, stream string) error {
 			return err
 		}
 		path, text := q.dir.path(q.meta()), []byte(s.padded())
-		if err := log.Replace(path, text, datadir.Now); err != nil {
+		if err := log.Replace(path, text)(datadir.Now); err != nil {
 			return err
 		}
 

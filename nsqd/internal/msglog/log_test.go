@@ -337,6 +337,23 @@ func TestCreditAdmitsAppendsWhileSpillsFail(t *testing.T) {
 	}
 }
 
+// With the released locks, a pause that held one would also stop the clock of a test forever.
+func TestPauseAfterAFailedSpillDelaysNoAppend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1 << 20
+		r := newRig(t, 1, size)
+		defer r.crash(false)
+		r.log.config.Store = func(string, Position, [][]byte) error { return syscall.ENOSPC }
+		r.must(r.commit("a", strings.Repeat("a", size)))
+		synctest.Wait()
+
+		began := time.Now()
+		if err := r.write("b", "refused"); !errors.Is(err, syscall.ENOSPC) || time.Since(began) > 0 {
+			t.Errorf("after %v, the append returned %v; want the error of the spill at once", time.Since(began), err)
+		}
+	})
+}
+
 func TestFileIsLoggedAgainAfterAnInterruptedRemoval(t *testing.T) {
 	r := newRig(t, 1, 1<<20)
 	r.must(r.commit("a", "removed"))

@@ -107,26 +107,27 @@ func (l *Log) Record(path string, content []byte) (await func(datadir.Urgency) e
 
 // Replace implements datadir.Journal for a file in Config.Dir. It also updates the file itself, but not durably,
 // for programs that ignore the log. With datadir.Soon, that update may follow later.
-func (l *Log) Replace(path string, content []byte, u datadir.Urgency) error {
+func (l *Log) Replace(path string, content []byte) (await func(datadir.Urgency) error) {
 	if !l.isSmall(len(content)) {
-		return datadir.ReplaceFile(l, path, content)
+		return func(datadir.Urgency) error { return datadir.ReplaceFile(l, path, content) }
 	}
 
-	// The commit comes first, because a power failure could otherwise tear a file of which the log has no copy.
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	s := l.setSmallLocked(filepath.Base(path), content)
 	change := s.last
-	l.mu.Unlock()
-	if err := l.await(change, u); err != nil {
+	return func(u datadir.Urgency) error {
+		// The commit comes first, because a power failure could otherwise tear a file of which the log has no copy.
+		if err := l.await(change, u); err != nil {
+			return err
+		}
+		if u == datadir.Soon {
+			l.updateLater(s)
+			return nil
+		}
+		_, err := l.update(s, l.updateFile)
 		return err
 	}
-
-	if u == datadir.Soon {
-		l.updateLater(s)
-		return nil
-	}
-	_, err := l.update(s, l.updateFile)
-	return err
 }
 
 // isSmall reports whether the log has space for a file of n bytes.

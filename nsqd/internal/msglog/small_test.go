@@ -42,7 +42,7 @@ func (h history) changeSmall(r *rig, rng *rand.Rand) (err error) {
 		time.Sleep(retireAfter)
 		return r.commit("a.dat", content)
 	case 1:
-		content, err = "-", r.log.Replace(path, nil, datadir.Soon)
+		content, err = "-", r.log.Replace(path, nil)(datadir.Soon)
 	case 2:
 		if err = datadir.RemoveIfExists(r.log, path); err == nil {
 			err = r.log.SyncDir(simdisk.Root)
@@ -54,7 +54,7 @@ func (h history) changeSmall(r *rig, rng *rand.Rand) (err error) {
 		content = content[:min(len(content), alwaysSmall)]
 		err = r.log.Record(path, []byte(content))(datadir.Now)
 	default:
-		err = r.log.Replace(path, []byte(content), datadir.Soon)
+		err = r.log.Replace(path, []byte(content))(datadir.Soon)
 	}
 	if err == nil {
 		h[name] = nil
@@ -99,7 +99,7 @@ func TestCrashAtAnyOperationKeepsTheLastContentOfSmallFiles(t *testing.T) {
 func TestSmallFileIsRecoveredOnAFullDisk(t *testing.T) {
 	for seed := range uint64(10) {
 		r := newRig(t, seed, 1<<20)
-		r.must(r.log.Replace(pathOf("small"), []byte("new"), datadir.Now))
+		r.must(r.log.Replace(pathOf("small"), []byte("new"))(datadir.Now))
 		for range 3 { // each start begins a generation
 			r.crash(true)
 			r.disk.KeepFull()
@@ -116,7 +116,7 @@ func TestUnusedSmallFilesAreRetired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 1, 1000)
 		for i := range 500 {
-			r.must(r.log.Replace(pathOf(fmt.Sprint("small", i)), bytes.Repeat([]byte("x"), 100), datadir.Now))
+			r.must(r.log.Replace(pathOf(fmt.Sprint("small", i)), bytes.Repeat([]byte("x"), 100))(datadir.Now))
 			time.Sleep(retireAfter)
 		}
 		if n := len(r.log.smallContents()); n > 100 {

@@ -141,7 +141,8 @@ func (s *Stream) AwaitSpill() {
 }
 
 // Describe serializes the writers of a small file that describes the stream's files: its owner, and Config.Created. f
-// receives the newest segment for which a spill of this process has created a file, or 0. It must not wait for a spill.
+// receives the newest segment for which a spill of this process has created a file, or 0. It must neither wait for a
+// spill nor linger, because a spill waits for it.
 func (s *Stream) Describe(f func(newest int64, released Position) error) error {
 	s.describing.Lock()
 	defer s.describing.Unlock()
@@ -167,10 +168,14 @@ func (l *Log) relieve() (err error) {
 		err = cmp.Or(err, datadir.ForEach(streams[:n], (*Stream).Spill))
 		streams = streams[n:]
 	}
-	if err != nil {
-		l.config.Work.Yield() // each append asks for another attempt
-	}
 	return err
+}
+
+// relieveInTurn pauses after a failure, because each append asks for another attempt. Config.Failed receives the error.
+func (l *Log) relieveInTurn() {
+	if l.relieve() != nil {
+		l.config.Work.Yield()
+	}
 }
 
 // spillsNeeded returns how many streams relieve should spill now.

@@ -134,8 +134,8 @@ func (s *Stream) Append(writes []Write) {
 	// The runs behind a stored backlog will hardly be released soon, and each snapshot would write them again.
 	behindBacklog := s.released.before(s.stored) && s.bytes >= l.config.Size/8
 	if l.fillLocked() > 0.5 {
-		l.calmTicks = 0                                                      // a burst can end between two ticks
-		l.config.Work.Spills.GoOnce(&l.awaitsRelief, func() { l.relieve() }) // Config.Failed receives the errors
+		l.calmTicks = 0 // a burst can end between two ticks
+		l.config.Work.Spills.GoOnce(&l.awaitsRelief, l.relieveInTurn)
 	} else if behindBacklog {
 		l.config.Work.Spills.GoOnce(&s.awaitsSpill, func() { s.Spill() }) // Config.Failed receives the error
 	}

@@ -50,7 +50,7 @@ func (f *File) Write(s *State, u datadir.Urgency) error {
 	f.exists.Store(true)
 	err := f.reserve.SpendSpare(int64(len(content)), func() error {
 		if journal, ok := f.fs.(datadir.Journal); ok {
-			return journal.Replace(f.path, content, u)
+			return journal.Replace(f.path, content)(u)
 		}
 		return datadir.ReplaceFile(f.fs, f.path, content)
 	})
@@ -83,7 +83,7 @@ func (f *File) Remove(u datadir.Urgency) error {
 	}
 	var err error
 	if journal, ok := f.fs.(datadir.Journal); ok && u == datadir.Soon {
-		err = journal.Replace(f.path, nil, u)
+		err = journal.Replace(f.path, nil)(u)
 	} else {
 		err = f.fs.Remove(f.path)
 	}

@@ -163,7 +163,7 @@ func (r *ReadMark) settle(number uint64, err error) {
 		datadir.WriteFile(r.fs, r.path, nil) // the disk queue reports a failing disk
 		r.emptied = true
 	} else if r.emptied && r.journal != nil {
-		r.emptied = r.journal.Replace(r.path, encodeReadMark(r.saved), datadir.Now) != nil
+		r.emptied = r.journal.Replace(r.path, encodeReadMark(r.saved))(datadir.Now) != nil
 	}
 	r.durable = max(r.durable, number)
 }
