@@ -111,7 +111,9 @@ func (s *Stream) Admit(writes []Write) (err error) {
 		case s.failed && credit == 0:
 			err = l.callUnlocking(s.Spill)
 		case l.mustWaitLocked(memory, credit):
+			l.blocked++
 			err = l.callUnlocking(l.relieve)
+			l.blocked--
 			if !l.mustWaitLocked(memory, credit) {
 				err = nil // the failure of another stream has left enough memory
 			}

@@ -77,6 +77,7 @@ type Log struct {
 	small   map[string]*smallFile
 	shared  [1024]*Body // recent bodies, by a hash of their start
 	closed  bool
+	blocked int // the appends that wait for relieve
 
 	// Sizes in bytes.
 	live       int64 // the memory of the runs, which also bounds their records

@@ -337,6 +337,30 @@ func TestCreditAdmitsAppendsWhileSpillsFail(t *testing.T) {
 	}
 }
 
+func TestBlockedAppendWaitsOnlyUntilItFits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size, streams, spillTime = 1 << 20, 128, time.Second
+		r := newRig(t, 1, size)
+		defer r.crash(false)
+		r.log.config.Store = func(string, Position, [][]byte) error {
+			time.Sleep(spillTime)
+			return nil
+		}
+		began := time.Now()
+		for i := range streams + 1 { // the last one exceeds the bound
+			r.must(r.write(fmt.Sprint(i), fmt.Sprintf("%-*d", size/streams, i)))
+		}
+		if waited := time.Since(began); waited == 0 || waited > 2*spillTime {
+			t.Errorf("the appends have waited %v for spills of %v", waited, spillTime)
+		}
+
+		time.Sleep(streams * spillTime)
+		if owed := r.log.Owed(); owed > (size/streams+runSpace)*streams/2 {
+			t.Errorf("the spills have ended with %d bytes owed, which is more than half of the runs", owed)
+		}
+	})
+}
+
 // With the released locks, a pause that held one would also stop the clock of a test forever.
 func TestPauseAfterAFailedSpillDelaysNoAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

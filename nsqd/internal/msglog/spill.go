@@ -152,8 +152,9 @@ func (s *Stream) Describe(f func(newest int64, released Position) error) error {
 	return f(newest, released)
 }
 
-// relieve spills the largest streams until the runs take at most half of their bounds. It writes one file at a time, so
-// that a commit waits for few operations of the disk, unless appends are about to wait. It returns the first error.
+// relieve spills the largest streams until the runs take at most half of their bounds, or until a blocked append fits.
+// It writes one file at a time, so that a commit waits for few operations of the disk, unless appends are about to
+// wait. It returns the first error.
 func (l *Log) relieve() (err error) {
 	l.relieving.Lock()
 	defer l.relieving.Unlock()
@@ -184,6 +185,8 @@ func (l *Log) spillsNeeded() int {
 	defer l.mu.Unlock()
 	switch fill := l.fillLocked(); {
 	case l.closed || l.failing || fill <= 0.5:
+		return 0
+	case l.blocked > 0 && fill < 1: // the blocked appends fit now, and will ask for the remaining spills
 		return 0
 	case fill < 0.75:
 		return 1
