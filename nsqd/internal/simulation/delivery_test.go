@@ -81,7 +81,7 @@ func (f *fault) affects(m *message) bool {
 // mayUndo reports whether the fault can make a message in its scope return after the response.
 func (f *fault) mayUndo(m *message, r response) bool {
 	switch {
-	case len(m.heirs) > 1 && m.origin.w.LateChannel > 0 && m.fates[ordersB] != nil: // see retainedTwice
+	case m.passedAgain && m.origin.w.LateChannel > 0 && m.fates[ordersB] != nil: // see retainedAgain
 		return true
 	case m.failedOver():
 		return !r.at.Before(f.sinceFailedOver)

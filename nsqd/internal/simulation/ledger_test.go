@@ -41,6 +41,7 @@ type message struct {
 	writtenOn, syncedOn hostSet // see checkStored
 
 	retained      bool // orders/b may not have existed
+	passedAgain   bool // a heir may not know which channels have had it; see retainedAgain
 	refused       bool // nsqd must not have stored it
 	moved         bool // see noteMoved
 	expedited     bool // see expedite
@@ -189,10 +190,13 @@ func (m *message) mayBeOn(h *host) bool { return m.origin == h || slices.Contain
 
 // noteFailover records that the heir begins to take over the messages of the primary.
 func (l *ledger) noteFailover(primary, heir *host) {
+	syncedWith := primary.syncedWith.Load()
+	isNewReplica := syncedWith == nil || *syncedWith != heir.httpAddress()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.messages {
 		if m.mayBeOn(primary) && !slices.Contains(m.heirs, heir) {
+			m.passedAgain = m.failedOver() || isNewReplica
 			m.heirs = append(m.heirs, heir)
 		}
 	}

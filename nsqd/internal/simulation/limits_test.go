@@ -33,7 +33,7 @@ const (
 	repeated         limit = "repeated by a fault"
 	inFlight         limit = "in flight at a shutdown"
 	repeatedBackfill limit = "backfill interrupted by a stop"
-	retainedTwice    limit = "retained during two failovers"
+	retainedAgain    limit = "retained during a second failover, or one to a new replica"
 	lostDeadline     limit = "deadline not stored"
 	recentChange     limit = "changed just before a crash"
 	uncommitted      limit = "not committed by the file system"
@@ -86,7 +86,7 @@ var documented = map[limit]struct{ page, heading string }{
 	repeated:         {guaranteesPage, "Duplicates"},
 	inFlight:         {guaranteesPage, "Duplicates"},
 	repeatedBackfill: {guaranteesPage, "Duplicates"},
-	retainedTwice:    {guaranteesPage, "Duplicates after a crash"},
+	retainedAgain:    {guaranteesPage, "Duplicates after a crash"},
 	lostDeadline:     {guaranteesPage, "Deferred messages"},
 	recentChange:     {guaranteesPage, "Duplicates after a crash"},
 	uncommitted:      {storagePage, "Other effects of a power failure"},

@@ -221,6 +221,7 @@ func (w *world) unprotected() error {
 			return fmt.Errorf("%v is not in sync: %+v", h, *own)
 		} else if own != nil {
 			replicas[own.ID] = own.KeeperID
+			h.syncedWith.Store(&own.Keeper)
 		}
 		for _, k := range r.Stored() {
 			holders[k.ID] = r.ID()
