@@ -337,6 +337,39 @@ func TestCreditAdmitsAppendsWhileSpillsFail(t *testing.T) {
 	}
 }
 
+// A compaction appends messages again, and releases their earlier records without a commit.
+func TestDescribedPositionGivesUpNoUncommittedRewrite(t *testing.T) {
+	r := newRig(t, 1, 1<<20)
+	r.must(r.commit("a", "12"))
+	s := r.log.Stream("a")
+	rewrite := func(text string, released int64) {
+		r.must(r.write("a", text))
+		s.Release(Position{Offset: released})
+	}
+	wantDescribed := func(want int64) {
+		t.Helper()
+		r.must(s.Describe(func(_ int64, released Position) error {
+			if released.Offset != want {
+				t.Errorf("the described offset is %d, want %d", released.Offset, want)
+			}
+			return nil
+		}))
+	}
+
+	rewrite("1", 1)
+	wantDescribed(1)
+	rewrite("2", 2)
+	r.disk.SetCondition(simdisk.LosingWrites)
+	wantDescribed(1)
+	r.disk.SetCondition(simdisk.Working)
+	wantDescribed(2)
+	r.crash(true)
+	r.must(r.open())
+	if got := r.read("a"); !strings.HasSuffix(got, "1212") {
+		t.Errorf("the stream has %q after a power failure, want both rewrites", got)
+	}
+}
+
 func TestBlockedAppendWaitsOnlyUntilItFits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size, streams, spillTime = 1 << 20, 128, time.Second

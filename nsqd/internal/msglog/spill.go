@@ -143,13 +143,19 @@ func (s *Stream) AwaitSpill() {
 // Describe serializes the writers of a small file that describes the stream's files: its owner, and Config.Created. f
 // receives the newest segment for which a spill of this process has created a file, or 0. It must neither wait for a
 // spill nor linger, because a spill waits for it.
+//
+// f also receives a released position that is safe to store without the log. The messages before it may have been
+// appended again, so Describe commits the stream's appends first. If that fails, f receives an earlier position.
 func (s *Stream) Describe(f func(newest int64, released Position) error) error {
 	s.describing.Lock()
 	defer s.describing.Unlock()
 	s.log.mu.Lock()
 	newest, released := s.newest, s.released
+	if s.log.awaitUnlocking(s.lastAppend) == nil {
+		s.described = released
+	}
 	s.log.mu.Unlock()
-	return f(newest, released)
+	return f(newest, s.described)
 }
 
 // relieve spills the largest streams until the runs take at most half of their bounds, or until a blocked append fits.

@@ -27,6 +27,7 @@ type Stream struct {
 
 	spilling    iolock.Mutex
 	describing  iolock.Mutex
+	described   Position // the released position that Describe last passed on; guarded by describing
 	awaitsSpill atomic.Bool
 
 	// Guarded by Log.mu.
