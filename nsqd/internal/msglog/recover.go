@@ -84,6 +84,12 @@ func Recover(fsys datadir.FS, dir string) (Recovery, error) {
 	}
 	r := parse(files)
 	r.Damaged = r.Damaged || badSector // it may hide the last commit
+	if r.Damaged {
+		// A lost end record joins two streams with one name, so an offset can be within a message of the earlier one.
+		for _, s := range r.streams {
+			s.released.Offset = 0
+		}
+	}
 	return r, nil
 }
 

@@ -77,3 +77,24 @@ func TestBadSectorIsReportedAndCostsOnlyItsBlock(t *testing.T) {
 		})
 	}
 }
+
+func TestLostEndOfAStreamCutsNoAppend(t *testing.T) {
+	for damaged, want := range map[bool]string{false: "second", true: "deleted;1;second"} {
+		r := newRig(t, 1, 1<<20)
+		r.must(r.commit("a", "deleted;"))
+		r.log.Stream("a").Close()
+		r.must(errors.Join(r.commit("b", "with the end"), r.commit("a", "1;"), r.commit("a", "second")))
+		s := r.log.Stream("a")
+		s.Release(Position{Offset: 2})
+		r.must(s.Sync(true, datadir.Now))
+		r.crash(false)
+		if content := r.disk.Contents()[FileNames[1]]; damaged {
+			r.disk.Overwrite(FileNames[1], bytes.Replace(content, []byte("with the end"), []byte("WITH THE END"), 1))
+		}
+
+		recovery, err := Recover(r.mount, simdisk.Root)
+		if got := bytes.Join(recovery.Unstored()["a"], nil); err != nil || recovery.Damaged != damaged || string(got) != want {
+			t.Errorf("recovered %q, damaged %v, error %v; want %q", got, recovery.Damaged, err, want)
+		}
+	}
+}
