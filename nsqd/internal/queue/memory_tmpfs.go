@@ -53,7 +53,7 @@ func LimitTmpfs(fsys datadir.FS, o *options.Options) datadir.FS {
 		Room: func() int64 { return max(limit/8, marksFor(limit).transfer-gauge.Heap()) },
 		// Ephemeral queues leave the other half of the eighth, between the marks drop and transfer.
 		Measured: func(used int64) { gauge.SetFiles(max(used, limit/16)) },
-		Full: fmt.Errorf("%w: --data-path is on tmpfs, where nsqd's files may take at most half of its memory limit of %s, "+
-			"and less while ephemeral queues use that memory; put --data-path on a disk, or raise the limit", syscall.ENOSPC, humanize.IBytes(uint64(limit))),
+		Full: fmt.Errorf("%w: --data-path is on tmpfs, where nsqd's files must fit in the size of the mount, and in half of its memory limit of %s "+
+			"(less while ephemeral queues use that memory); put --data-path on a disk, or raise the lower of these limits", syscall.ENOSPC, humanize.IBytes(uint64(limit))),
 	})
 }
