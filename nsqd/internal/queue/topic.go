@@ -92,13 +92,20 @@ func newTopic(table *topicTable, name string, pauses initialPauses, starting boo
 	t.followers.changed = sync.NewCond(&t.mu)
 
 	var st *store
+	var complete atomic.Bool
 	if !t.ephemeral {
 		defer env.health.Storing.Forget(env.health.Storing.Begin())
 		var err error
 		if t.dead.origins, err = origin.Open(env.dir.FS(), env.dir.Path(name+origin.Suffix)); err != nil {
 			return nil, fmt.Errorf("open the origins of the dead letters in %s: %w", name, err)
 		}
-		if st, err = env.openStore(name, t.syncChannels); err != nil {
+		letGo := func() error {
+			if !complete.Load() { // on a slow disk, the queue's timer can fire now, but no message has moved yet
+				return nil
+			}
+			return t.syncChannels()
+		}
+		if st, err = env.openStore(name, letGo); err != nil {
 			return nil, err
 		}
 	}
@@ -116,6 +123,7 @@ func newTopic(table *topicTable, name string, pauses initialPauses, starting boo
 	if st != nil {
 		st.Observe(t.observeSync)
 	}
+	complete.Store(true)
 	return t, nil
 }
 
