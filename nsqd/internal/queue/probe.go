@@ -17,8 +17,8 @@ type Probe struct {
 	// Reached is called whenever a mechanism runs. A queue's mutex may be held.
 	Reached func(Mechanism)
 
-	// Restored is called with the messages that a repair from a replica has written. It may be nil.
-	Restored func([]replication.Batch)
+	// Restoring and Restored are called before and after a repair from a replica writes messages. Each may be nil.
+	Restoring, Restored func([]replication.Batch)
 }
 
 // A Mechanism is a part of a queue that a Probe observes.

@@ -34,6 +34,9 @@ type importPart struct {
 // Restore implements replication.Queues.
 func (q *replicationQueues) Restore(batches []replication.Batch) error {
 	defer q.env.probe.reach(Repair)
+	if report := q.env.probe.Restoring; report != nil {
+		report(batches)
+	}
 	if err := q.add(batches, false); err != nil {
 		return err
 	}

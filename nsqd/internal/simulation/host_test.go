@@ -162,7 +162,7 @@ func (h *host) newProcess() *process {
 	p.server = nsqd.NewParts(watchedFS{p.mount, p}, o, watchedLog{w.logger(h.name, p.alive), p}, env)
 	p.server.Queues.(*queue.Broker).SetProbe(queue.Probe{
 		CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, LogSize: w.LogSize,
-		Memory: w.Memory.gauge(), Reached: p.reach,
+		Memory: w.Memory.gauge(), Reached: p.reach, Restoring: w.ledger.noteRestored,
 	})
 	return p
 }

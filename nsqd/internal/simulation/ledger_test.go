@@ -41,7 +41,7 @@ type message struct {
 	writtenOn, syncedOn hostSet // see checkStored
 
 	retained      bool // orders/b may not have existed
-	passedAgain   bool // a heir may not know which channels have had it; see retainedAgain
+	passedAgain   bool // an nsqd may not know which channels have had it; see retainedAgain
 	refused       bool // nsqd must not have stored it
 	moved         bool // see noteMoved
 	expedited     bool // see expedite
@@ -196,7 +196,7 @@ func (l *ledger) noteFailover(primary, heir *host) {
 	defer l.mu.Unlock()
 	for _, m := range l.messages {
 		if m.mayBeOn(primary) && !slices.Contains(m.heirs, heir) {
-			m.passedAgain = m.failedOver() || isNewReplica
+			m.passedAgain = m.passedAgain || m.failedOver() || isNewReplica
 			m.heirs = append(m.heirs, heir)
 		}
 	}

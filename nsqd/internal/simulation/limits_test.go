@@ -33,7 +33,7 @@ const (
 	repeated         limit = "repeated by a fault"
 	inFlight         limit = "in flight at a shutdown"
 	repeatedBackfill limit = "backfill interrupted by a stop"
-	retainedAgain    limit = "retained during a second failover, or one to a new replica"
+	retainedAgain    limit = "retained messages passed on again"
 	lostDeadline     limit = "deadline not stored"
 	recentChange     limit = "changed just before a crash"
 	uncommitted      limit = "not committed by the file system"

@@ -3,12 +3,14 @@
 package simulation
 
 import (
+	"encoding/binary"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/replication"
 )
 
 // With config.LateChannel, the consumer of orders/b has polled the registry before any nsqd ran, and creates its channel
@@ -88,3 +90,16 @@ func (w *world) retains() bool {
 
 // retainsOversized reports whether orders/b can receive a retained message that exceeds its size limit.
 func (c config) retainsOversized() bool { return c.LateChannel > 0 && c.Reject && c.HugeBodies }
+
+// noteRestored records the retained messages that a repair writes, and passes to the late channels.
+func (l *ledger) noteRestored(batches []replication.Batch) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, b := range replication.ByQueue(batches)[ordersB.topic+":"+replication.RetainedChannel] {
+		for rest := b.Frames; len(rest) > 0; rest = rest[4+binary.BigEndian.Uint32(rest):] {
+			if m := l.findLocked(rest[4+recordOverhead:]); m != nil {
+				m.passedAgain = true
+			}
+		}
+	}
+}
