@@ -37,6 +37,8 @@ func TestTopicOpensWhileItsQueueWritesPositions(t *testing.T) {
 		}
 
 		l = labWithBroker(testkit.NewLabOn(t, slowSegmentFS{diskOf(t), "t.diskqueue.000000.dat"}, testkit.Log(t), inDir(dir)))
-		l.wantBodies("t", "c", "m")
+		c := l.Consumer("t", "c", 1)
+		time.Sleep(10 * time.Second) // for the slow reads
+		c.WantMessage("m", 1)
 	})
 }
