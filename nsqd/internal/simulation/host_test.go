@@ -41,6 +41,7 @@ type host struct {
 	started, compacted atomic.Pointer[time.Time] // the last start, and the end of the last compaction; may be nil
 	failedOver         atomic.Pointer[time.Time] // when a holder last began to take over its messages; may be nil
 	syncedWith         atomic.Pointer[string]    // the HTTP address of the last replica that was seen in sync
+	restarted          atomic.Pointer[time.Time] // when a process other than the first one last began; may be nil
 
 	stored, committed horizon  // a crash and a power failure undo no earlier response
 	observed          *process // belongs to observeHorizons

@@ -141,6 +141,7 @@ func (l *ledger) stored(d *simdisk.Disk) map[*message][]string {
 			m := l.findLocked(rest)
 			if m != nil && bytes.HasPrefix(rest[serialSize:], m.filling()) {
 				paths[m] = append(paths[m], path)
+				rest = rest[serialSize-1:] // the end of a serial number and the next byte could pass for another
 			}
 		}
 	})

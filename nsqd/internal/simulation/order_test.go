@@ -15,6 +15,9 @@ import (
 // because the simulation only samples it.
 const lowSpace = 3 << 19
 
+// holdTime covers the 15 s for which a restarted primary may wait to learn of a failover, and its start.
+const holdTime = 17 * time.Second
+
 // A hostChannel is a channel on one host.
 type hostChannel struct {
 	host *host
@@ -116,7 +119,11 @@ func (l *ledger) hasNewMessages(h *host) bool {
 }
 
 // mayHoldDelivery reports whether the host may be a primary that holds back delivery. Its topics pass on nothing then.
-func (h *host) mayHoldDelivery() bool { return h.replicates && h.w.unprotected() != nil }
+func (h *host) mayHoldDelivery() bool {
+	restarted := h.restarted.Load()
+	awaitsHeir := restarted != nil && time.Since(*restarted) < holdTime // even while it is in sync with another replica
+	return h.replicates && (awaitsHeir || h.w.unprotected() != nil)
+}
 
 // publishBehindBacklog publishes a message as soon as the topic orders is unpaused, because the topic passes on its
 // backlog within milliseconds.
@@ -149,6 +156,7 @@ func (l *ledger) noteChanged(h *host, changed channel) {
 // messages from before the previous one. Only a message from before the last compaction can precede its rewrites.
 func (l *ledger) noteRestart(h *host) {
 	if at := h.started.Swap(new(time.Now())); at != nil {
+		h.restarted.Store(new(time.Now()))
 		l.exemptFromOrder(overtaken, func(m *message, c channel) bool {
 			return m.origin == h && m.published.Before(*at) && h.w.sortsByAge(c)
 		})
