@@ -154,15 +154,17 @@ func (w *world) observeIdle(history *idleHistory) {
 	}
 }
 
-// answeringIdleChecks is like serving, but also returns a process that is within stopGrace of its stop.
+// answeringIdleChecks is like serving, but also returns a process that is within stopGrace of its stop, or
+// whose stop may be waiting for a hung disk.
 func (h *host) answeringIdleChecks() *process {
+	condition, _ := h.currentDisk().State()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := h.process
 	if h.retired || p == nil || p.alive.Err() != nil {
 		return nil
 	}
-	if stopped := p.stopped.Load(); p.serving.Load() || (stopped != nil && time.Since(*stopped) < stopGrace) {
+	if stopped := p.stopped.Load(); p.serving.Load() || (stopped != nil && (time.Since(*stopped) < stopGrace || condition == simdisk.Hanging)) {
 		return p
 	}
 	return nil

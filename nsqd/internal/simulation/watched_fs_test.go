@@ -90,6 +90,8 @@ func (f *watchedFile) Sync() error {
 		w.ledger.noteSynced(f.p.host, covered)
 	} else if f.p.alive.Err() == nil && w.SyncEvery > 1 && strings.Contains(f.Name(), "/replicas/") {
 		w.ledger.noteFailedCopies(covered)
+	} else if f.p.alive.Err() == nil && w.SyncEvery > 1 {
+		w.ledger.noteFailedSync(f.p.host, covered)
 	}
 	return err
 }
