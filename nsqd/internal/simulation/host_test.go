@@ -180,7 +180,6 @@ func (p *process) run(clients *rand.Rand) {
 	defer p.release(false)
 	w.ledger.countRecords(h.currentDisk())
 	w.ledger.noteRestart(h)
-	w.ledger.forgetFailedSyncs(h)
 	if err := p.server.Open(); err != nil {
 		if p.alive.Err() == nil {
 			w.record("%v fails to start: %v", h, err)

@@ -40,9 +40,6 @@ type message struct {
 
 	writtenOn, syncedOn hostSet // see checkStored
 
-	// The hosts on which an fsync of one of its records has failed, and those that have restarted since.
-	failedOn, forgottenOn hostSet
-
 	retained      bool // orders/b may not have existed
 	passedAgain   bool // an nsqd may not know which channels have had it; see retainedAgain
 	refused       bool // nsqd must not have stored it

@@ -27,7 +27,6 @@ const (
 	releasedCopy limit = "copy released"
 	notRetained  limit = "retention ended early"
 	failedCopy   limit = "failed fsync of the copy, and loss of the original"
-	forgotten    limit = "failed fsync, a restart and a power failure"
 
 	// These permit a damaged, repeated or early delivery.
 	tornBody         limit = "torn body"
@@ -82,7 +81,6 @@ var documented = map[limit]struct{ page, heading string }{
 	oneCopy:          {guaranteesPage, "Durability"},
 	releasedCopy:     {"reference/replication.md", "Disk space"},
 	failedCopy:       {storagePage, "Failing or hung disks"},
-	forgotten:        {storagePage, "Failing or hung disks"},
 	notRetained:      {channelsPage, "Consumers that start before their topic"},
 	tornBody:         {storagePage, "Other effects of a power failure"},
 	repeated:         {guaranteesPage, "Duplicates"},
@@ -221,37 +219,16 @@ func (l *ledger) notePowerLoss(h *host, replicaSurvives bool) {
 	defer l.mu.Unlock()
 	covered := replicaSurvives && !l.degraded
 	l.degraded = true
-	onReplica := func(m *message) bool { return covered && m.protected && !m.released && !m.copyFailed }
 	l.excuseLocked(unsynced, func(m *message, _ channel) bool {
+		onReplica := covered && m.protected && !m.released && !m.copyFailed
 		lostOriginal := l.destroyed != nil && m.mayBeOn(l.destroyed)
 		unsyncedCopy := h.w.SyncEvery > 1 && m.writtenOn.has(h) && !m.syncedOn.has(h)
-		return (held(m) && !m.durable && !onReplica(m)) || (lostOriginal && unsyncedCopy)
+		return (held(m) && !m.durable && !onReplica) || (lostOriginal && unsyncedCopy)
 	})
-	l.excuseLocked(forgotten, func(m *message, _ channel) bool { return m.forgottenOn.has(h) && !onReplica(m) })
 	for _, m := range l.messages {
 		if held(m) && h.w.SyncEvery > 1 { // see lostDeadline
 			m.mayBeEarly = true
 			m.mayNeedRepair = m.mayNeedRepair || !m.durable
-		}
-	}
-}
-
-// noteFailedSync records that an fsync of the messages has failed on a host without a message log.
-func (l *ledger) noteFailedSync(h *host, messages []*message) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, m := range messages {
-		m.failedOn.add(h)
-	}
-}
-
-// forgetFailedSyncs records that the host starts a process, which knows of no failed fsync.
-func (l *ledger) forgetFailedSyncs(h *host) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, m := range l.messages {
-		if m.failedOn.has(h) {
-			m.forgottenOn.add(h)
 		}
 	}
 }

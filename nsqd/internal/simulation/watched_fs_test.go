@@ -90,8 +90,6 @@ func (f *watchedFile) Sync() error {
 		w.ledger.noteSynced(f.p.host, covered)
 	} else if f.p.alive.Err() == nil && w.SyncEvery > 1 && strings.Contains(f.Name(), "/replicas/") {
 		w.ledger.noteFailedCopies(covered)
-	} else if f.p.alive.Err() == nil && w.SyncEvery > 1 {
-		w.ledger.noteFailedSync(f.p.host, covered)
 	}
 	return err
 }
