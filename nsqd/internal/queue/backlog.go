@@ -275,7 +275,10 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			continue
 		}
 
-		if known == nil && b.isParkedLocked(m.ID) { // its earlier record stays
+		// If an earlier process wrote the duplicate, its fsync may have failed. The message then keeps its record, as
+		// a parked message does. The queue releases records in order, so both stay on disk while the message needs one.
+		hasRecord := known != nil && known.ticket != 0 && !known.unreadable
+		if (hasRecord && b.nextRecordLocked().Before(b.store.tailAtOpen)) || (known == nil && b.isParkedLocked(m.ID)) {
 			b.skipRecordLocked(m)
 			b.recovered.remove(m)
 			continue
@@ -290,7 +293,8 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			continue
 		}
 
-		// The later record replaces the earlier one, because the queue can release only its oldest part.
+		// The later record replaces the earlier one, because the queue can release only its oldest part. Replication
+		// also restores a damaged record by appending it.
 		b.finishRecordLocked(known)
 		b.unreserveLocked(known)
 		if known.finished {

@@ -89,6 +89,11 @@ func (b *backlog) recordOfLocked(ticket int64) diskqueue.Record {
 	return b.store.Held(ticket - b.held.first + b.held.releasable)
 }
 
+// nextRecordLocked returns the position of the first record that was read and has no ticket yet.
+func (b *backlog) nextRecordLocked() diskqueue.Position {
+	return b.recordOfLocked(b.held.first + b.held.count).Position
+}
+
 // ticketFromLocked returns the ticket of the first unreleased record at or after the position. If there
 // is none, the result exceeds all tickets.
 func (b *backlog) ticketFromLocked(at diskqueue.Position) int64 {

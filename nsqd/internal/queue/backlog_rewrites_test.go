@@ -1,10 +1,48 @@
+//go:build invariants
+
 package queue
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	"nsqraft/internal/testing/seeded"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
+
+// The second process does not know that the fsync of the rewrite has failed.
+func TestMessageKeepsItsSyncedRecordAfterAFailedRewriteAndARestart(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		host := newDiskRig(t, seeded.Rand(t, 1, 2), unsyncedWith(0))
+		deliver := func() {
+			t.Helper()
+			r := newDeliveryRig(host.lab, 10)
+			time.Sleep(100 * time.Millisecond)
+			if got := r.co.Take(nil); len(got) != 1 {
+				t.Fatalf("the channel delivered %d messages, want 1", len(got))
+			}
+			time.Sleep(host.opts.SyncTimeout + 500*time.Millisecond) // the positions are written
+		}
+		host.wantResponse("POST /topic/create?topic=t", "200")
+		host.wantResponse("POST /channel/create?topic=t&channel=c", "200")
+		body := strings.Repeat("x", 10_000)
+		host.Publish("t", body)
+		deliver()
+
+		host.disk.SetCondition(simdisk.LosingWrites)
+		host.Close() // rewrites the message with its attempt
+		host.disk.SetCondition(simdisk.Working)
+		host.start(t, unsyncedWith(0))
+		deliver()
+
+		host.losePower()
+		if got := host.bodies("t", "c"); !slices.Equal(got, []string{body}) {
+			t.Errorf("after the power failure, the channel has %d messages, want the published one", len(got))
+		}
+	})
+}
 
 // After a crash, a topic passes messages again that its channel already has.
 func TestMessageThatIsFinishedAndBorrowedDuringItsRewriteIsIndexedOnce(t *testing.T) {

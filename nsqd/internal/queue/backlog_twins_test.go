@@ -69,6 +69,91 @@ func TestTornRecordDoesNotSuppressTheMessageThatItsTopicPassesAgain(t *testing.T
 	}
 }
 
+// putDuplicate appends a second record of a message, as a topic or replication does.
+func (r *deliveryRig) putDuplicate(d Delivery) {
+	r.check(r.c.put(singles([]*Message{{ID: d.ID, Timestamp: d.Timestamp, Body: bytes.Clone(d.Body)}}), true))
+}
+
+func TestDuplicateReplacesARecordUnlessAnEarlierProcessWroteIt(t *testing.T) {
+	for name, c := range map[string]struct{ earlierProcess, unreadable, wantReplaced bool }{
+		"this process":                       {wantReplaced: true},
+		"earlier process":                    {earlierProcess: true},
+		"earlier process, unreadable record": {earlierProcess: true, unreadable: true, wantReplaced: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, withoutMemoryQueue, func(l *lab) {
+				r := newDeliveryRig(l, 10)
+				b := &r.c.backlog
+				r.put(1, 'a', 100, 0)
+				d := r.c.take(r.co, nil)[0]
+				r.putDuplicate(d)
+
+				r.c.mu.Lock()
+				m := b.known[d.ID]
+				m.unreadable = c.unreadable
+				if c.earlierProcess {
+					b.store.tailAtOpen = b.store.Tail()
+				}
+				before := m.ticket
+				r.c.mu.Unlock()
+
+				r.consume(1, r.unexpected)
+				r.c.mu.Lock()
+				defer r.c.mu.Unlock()
+				if replaced := !b.held.has(before); replaced != c.wantReplaced || b.onDisk() != 0 {
+					t.Errorf("the first record is released: %v, want %v; %d records are unread", replaced, c.wantReplaced, b.onDisk())
+				}
+			})
+		})
+	}
+}
+
+func TestSkippedDuplicateIsDeliveredAfterACrashOnlyIfItsOriginalIsTorn(t *testing.T) {
+	for name, c := range map[string]struct{ parked, torn bool }{
+		"intact": {}, "torn": {torn: true}, "parked": {parked: true}, "parked and torn": {parked: true, torn: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, withoutMemoryQueue, func(l *lab) {
+				r := newDeliveryRig(l, 10)
+				var delay time.Duration
+				if c.parked {
+					r.put(2*parkThreshold, 'f', 1, time.Hour)
+					delay = time.Minute
+				}
+				body := strings.Repeat("a", 3000)
+				r.put(1, 'a', len(body), delay)
+				path := filepath.Join(l.opts.DataPath, "t:c.diskqueue.000000.dat")
+				content, err := os.ReadFile(path)
+				r.check(err)
+				var m Message
+				m.decode(content[len(content)-len(body)-headerSize:])
+				r.putDuplicate(Delivery{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body})
+				r.c.mu.Lock()
+				r.c.backlog.store.tailAtOpen = r.c.backlog.store.Tail()
+				r.c.mu.Unlock()
+				for range 5 { // reads all records, and saves the state
+					r.c.take(r.co, nil)
+					r.sleep(l.opts.SyncTimeout / 4)
+				}
+
+				if c.torn {
+					original := len(content)
+					content, err = os.ReadFile(path)
+					r.check(err)
+					clear(content[original-2000:][:512])
+					r.check(os.WriteFile(path, content, 0o600))
+				}
+				l = l.killed()
+				time.Sleep(2 * time.Minute)
+				got := slices.DeleteFunc(l.bodies("t", "c"), func(got string) bool { return got != body })
+				if len(got) != 1 {
+					t.Errorf("the body was delivered intact %d times, want once", len(got))
+				}
+			})
+		})
+	}
+}
+
 func TestTwinIsNotTakenForTheCopyOfAFinishedMessage(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		inLab(t, withoutMemoryQueue, func(l *lab) {

@@ -87,8 +87,7 @@ func (c *Channel) restoreBatchUnlocking(plan *chanstate.Plan) (int, error) {
 	messages, err := b.store.next(min(plan.Records, readMessages))
 	c.mu.Lock()
 	for _, m := range messages {
-		at := b.recordOfLocked(b.held.first + b.held.count).Position
-		c.restoreRecordUnlocking(m, plan.ChangeAt(at))
+		c.restoreRecordUnlocking(m, plan.ChangeAt(b.nextRecordLocked()))
 	}
 	return len(messages), err
 }
@@ -97,8 +96,10 @@ func (c *Channel) restoreBatchUnlocking(plan *chanstate.Plan) (int, error) {
 // replication, because the ID may also be that of an unfinished twin.
 func (c *Channel) restoreRecordUnlocking(m *Message, state chanstate.Change) {
 	b := &c.backlog
-	switch state.Kind {
-	case chanstate.Replaced, chanstate.Finished:
+	// A power failure may have torn the earlier record of a duplicate since the state was stored, so hold compares them.
+	followsOriginal := b.known[m.ID] != nil || b.isParkedLocked(m.ID)
+	switch {
+	case state.Kind == chanstate.Finished, state.Kind == chanstate.Replaced && !followsOriginal:
 		m.finished = state.Kind == chanstate.Finished
 		b.skipRecordLocked(m)
 	default:

@@ -39,7 +39,8 @@ type store struct {
 	health    *diskspace.Health
 	reserve   *diskspace.Reserve // may be nil
 
-	recoveredUpTo uint64 // the read mark that the previous process has left, or 0
+	recoveredUpTo uint64             // the read mark that the previous process has left, or 0
+	tailAtOpen    diskqueue.Position // earlier processes wrote the records before it
 
 	// reading is held while records are reported to the deadlines, so that a recount finds none that was read.
 	reading     iolock.Mutex
@@ -75,6 +76,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
 	}
 	s.syncer, s.releaser, s.inspector = s.queue, s.queue, s.queue
+	s.tailAtOpen = s.queue.Tail()
 	s.loadHeadSince()
 	s.stopRecount = s.startRecount(&e.dir.Work().Recounts)
 	s.reserve.List(name, 1)
