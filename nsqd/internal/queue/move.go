@@ -141,7 +141,11 @@ func (q Ref) moveQueuedUnlocking(messages []*Message, to destination, moved func
 // to disk like any other message. They are diverted again instead of being delivered.
 func (b *backlog) recallPendingLocked() {
 	if e := b.enforcer.Load(); e != nil {
-		b.memory.insert(0, e.takePendingLocked())
+		pending := e.takePendingLocked()
+		b.memory.insert(0, pending)
+		if c := b.owner; c != nil {
+			c.round += len(pending) // otherwise the next round would spill the last messages of this one
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -118,5 +119,30 @@ func TestMoveNeedsTheRequiredReplica(t *testing.T) {
 			t.Errorf("the move returned %+v, %v, want an error", result, err)
 		}
 		r.wantUnfinished(r.primary, 10)
+	})
+}
+
+func TestRecalledDeadLetterDoesNotReorderTheBacklog(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		r := newDeliveryRig(l, 1)
+		l.setPolicies(policy.Policy{Selector: testkit.On("t", "c"), MaxAttempts: 3, DeadLetterTopic: "dead"})
+		r.put(100, 'a', 1000, 0)
+		r.fin(r.c.take(r.co, nil)[0])
+
+		r.c.mu.Lock()
+		b := &r.c.backlog
+		b.enforcer.Load().pending.push(chunk{count: 1, single: b.memory.pop()})
+		r.c.round--
+		b.recallPendingLocked()
+		r.c.mu.Unlock()
+
+		var ids []string
+		r.consume(100, func(d Delivery) {
+			ids = append(ids, string(d.ID[:]))
+			r.fin(d)
+		})
+		if len(ids) != 99 || !slices.IsSorted(ids) {
+			t.Errorf("got the IDs %v, want 99 in ascending order", ids)
+		}
 	})
 }
