@@ -122,7 +122,10 @@ func (r *Reserve) resize(wanted int64) error {
 
 	var err error
 	refused := false
-	hasSurplus := size > target+headroom && r.freeBytes() > headroom // on a full disk, the space would not return
+
+	// Only another program takes the last rewriteMargin bytes, and it would take the surplus too. If the file itself has
+	// filled the disk, it must shrink, or no message could ever go to a queue file.
+	hasSurplus := size > target+headroom && r.freeBytes() >= rewriteMargin
 	mustYield := blocking && size > target
 	switch {
 	case size < sufficientSize:

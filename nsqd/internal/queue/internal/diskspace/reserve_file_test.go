@@ -41,6 +41,32 @@ func TestReserveFileCoversAcceptedMessagesOnANearlyFullDisk(t *testing.T) {
 	}
 }
 
+func TestReserveFileKeepsItsSurplusOnlyIfAnotherProgramHasFilledTheDisk(t *testing.T) {
+	for _, another := range []bool{false, true} {
+		const diskSize = 4 << 20
+		disk := simdisk.New(simdisk.Config{Size: diskSize, BlockSize: BlockSize, Rand: seeded.Rand(t, 1, 1)})
+		opts := options.Default()
+		opts.SyncEvery, opts.DataPath = 2500, simdisk.Root
+		fsys := disk.Mount(t.Context())
+		r := New(Config{FS: fsys, Options: opts, Log: hclog.NewNullLogger()}).reserve
+		r.Add(diskSize - publishMargin) // a backlog in memory
+		if err := r.open(fsys, opts); err != nil {
+			t.Fatal(err)
+		}
+		if another {
+			disk.Fill(0)
+		}
+
+		r.Add(-r.Reserved())
+		if err := r.adjust(); err != nil {
+			t.Fatal(err)
+		}
+		if size := r.file.size.Load(); (size > diskSize/2) != another {
+			t.Errorf("another program has filled the disk: %v; after the backlog is consumed, the file has %d bytes", another, size)
+		}
+	}
+}
+
 // emptyChannel is one destination with free memory.
 type emptyChannel struct{}
 
