@@ -23,9 +23,9 @@ func ReadFile(fsys FS, path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	var content bytes.Buffer
-	if info, err := f.Stat(); err == nil {
-		content.Grow(int(info.Size()) + bytes.MinRead)
+	content := new(bytes.Buffer)
+	if info, err := f.Stat(); err == nil { // Grow would write zeros to the whole buffer, which delays the start
+		content = bytes.NewBuffer(make([]byte, 0, info.Size()+bytes.MinRead))
 	}
 	if _, err = content.ReadFrom(f); errors.Is(err, syscall.EIO) {
 		return fsutil.ReadAllZeroLost(f)
