@@ -157,12 +157,14 @@ func (l *ledger) deliver(p *process, c channel, frame []byte) (*message, error) 
 	f := m.fates[c.account()]
 	f.delivered = true
 	f.pending++
+	stopped := p.stopped.Load()
+	sentBeforeRequeue := stopped != nil && stopped.Before(f.requeue.at) // a slow consumer still reads its old connection
 	switch {
 	case c.name == deadLetterChannel, m.mayBeEarly:
 		return m, nil
 	case time.Now().Before(m.due):
 		return nil, fmt.Errorf("deferral: %v on %v delivered %v before its deadline %s", c, h, m, clock(m.due))
-	case f.requeue.to == nil || f.requeue.missed() || l.faultsOfLocked(m, f.requeue) > 0:
+	case f.requeue.to == nil || sentBeforeRequeue || f.requeue.missed() || l.faultsOfLocked(m, f.requeue) > 0:
 	case attempts <= f.attempts:
 		return nil, fmt.Errorf("attempts: %v on %v delivered %v as attempt %d, but attempt %d was requeued at %s", c, h, m, attempts, f.attempts, clock(f.requeue.at))
 	case time.Since(f.requeue.at) < f.delay:
