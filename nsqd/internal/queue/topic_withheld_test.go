@@ -212,9 +212,9 @@ func TestCreatingAStoredWithheldChannelNeedsNoWrite(t *testing.T) {
 		s.missDeletion()
 		s.wantRegistration("a", false)
 
-		// No file can replace a directory.
+		// No file can replace a directory. Persist ends the background write, which could otherwise create the file again.
 		path := filepath.Join(s.dir, "nsqd.dat")
-		if err := errors.Join(os.Remove(path), os.Mkdir(path, 0o700)); err != nil {
+		if err := errors.Join(s.env.metadata.Persist(), os.Remove(path), os.Mkdir(path, 0o700)); err != nil {
 			t.Fatal(err)
 		}
 		defer os.Remove(path)
