@@ -189,13 +189,26 @@ func descriptions(v *fsm.View, p *fsm.Producer) []*fsmpb.Producer {
 // Run keeps the result of Refused current until ctx ends. It must follow SetRegistry. It also keeps the
 // addresses of the cluster's host names known, so that a failover works during an outage of DNS.
 func (t *TrustedHosts) Run(ctx context.Context) {
+	var earlier map[cluster.RefusedNSQD]bool
 	for ctxtime.Sleep(ctx, cadence.Until(reviewInterval)) {
 		_, refused := t.Candidates(ctx, t.registry.View())
-		t.refused.Store(new(refused[:min(len(refused), cluster.MaxListedNSQDs)]))
+
+		// One refusal can rest on a cached DNS response from before the nsqd's host had its address.
+		var confirmed []cluster.RefusedNSQD
+		current := make(map[cluster.RefusedNSQD]bool)
+		for _, nsqd := range refused {
+			current[nsqd] = true
+			if earlier[nsqd] {
+				confirmed = append(confirmed, nsqd)
+			}
+		}
+		earlier = current
+		t.refused.Store(new(confirmed[:min(len(confirmed), cluster.MaxListedNSQDs)]))
 	}
 }
 
-// Refused returns the first nsqds that may not take part in message replication. It never waits for DNS. t may be nil.
+// Refused returns the first nsqds that the last two reviews have excluded from message replication. It never waits
+// for DNS. t may be nil.
 func (t *TrustedHosts) Refused() []cluster.RefusedNSQD {
 	if t == nil || t.refused.Load() == nil {
 		return nil

@@ -1,9 +1,13 @@
 package security_test
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -11,6 +15,7 @@ import (
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/replicaset/stored"
 	"nsqraft/internal/server/access"
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/internal/security"
 	"nsqraft/lookupd/internal/testkit"
 )
@@ -69,4 +74,42 @@ func TestOnlyTrustedHostsOfferReplicas(t *testing.T) {
 	if admitted, _ := (*security.TrustedHosts)(nil).Candidates(t.Context(), reg.View()); len(admitted) != 7 {
 		t.Errorf("with roles, %d nsqds are admitted, want all 7", len(admitted))
 	}
+}
+
+func TestRefusalIsReportedOnlyIfItOutlastsTheCachedAddresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hosts, err := access.ParseHosts("10.0.1.0/24")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer hosts.Close()
+		reg := testkit.NewRegistry()
+		trusted := security.NewTrustedHosts(hosts, hclog.NewNullLogger())
+		trusted.SetRegistry(withMember{reg})
+		for i, id := range []string{"late", "stranger"} {
+			p := testkit.DataProducer(id, id, id)
+			p.RemoteAddress = fmt.Sprintf("10.0.2.%d:5000", i+1)
+			reg.Apply(t, fsm.OpenBeside(uint64(i+1), p))
+		}
+
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer stop()
+		running.Go(func() { trusted.Run(ctx) })
+		wantAfterNextReview := func(want string) {
+			t.Helper()
+			time.Sleep(cadence.Until(5 * time.Second))
+			synctest.Wait()
+			if got := fmt.Sprint(trusted.Refused()); got != want {
+				t.Errorf("got the refusals %s, want %s", got, want)
+			}
+		}
+
+		wantAfterNextReview("[]")
+		late := replicaset.Member{ID: "late", Address: "10.0.2.1:4151"}
+		reg.Apply(t, stored.Mutation(late.ID, 0, replicaset.Config{Epoch: 1, State: replicaset.Degraded, Primary: late}))
+		wantAfterNextReview("[{stranger:4151 10.0.2.2}]")
+		wantAfterNextReview("[{stranger:4151 10.0.2.2}]")
+	})
 }
