@@ -47,13 +47,3 @@ func TestReplicationPowerCutOfAllHosts(t *testing.T) {
 		t.Errorf("%d messages were delivered twice, but only %d finishes were not synced", s.duplicates(), finished)
 	}
 }
-
-// finishSome finishes exactly n messages of a channel.
-func (s *site) finishSome(b *broker, channel string, n int) {
-	s.t.Helper()
-	for body, times := range harness.Consume(s.t, b.TCP, "t", channel, n, settleTimeout) {
-		for range times {
-			s.recordFinish(channel, s.numberOf(body))
-		}
-	}
-}

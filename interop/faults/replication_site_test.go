@@ -261,3 +261,13 @@ const (
 	queueFiles   = "t:x.diskqueue.0*.dat"
 	replicaFiles = "replicas/*/*.log"
 )
+
+// finishSome finishes exactly n messages of a channel.
+func (s *site) finishSome(b *broker, channel string, n int) {
+	s.t.Helper()
+	for body, times := range harness.Consume(s.t, b.TCP, "t", channel, n, settleTimeout) {
+		for range times {
+			s.recordFinish(channel, s.numberOf(body))
+		}
+	}
+}
