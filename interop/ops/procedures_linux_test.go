@@ -53,15 +53,16 @@ type procedure struct {
 
 // start starts n nsqds that Prometheus scrapes, each with a consumer unless handle is nil.
 func (p *procedure) start(n int, handle nsq.HandlerFunc, flags ...string) (all []*harness.NSQD) {
-	for range n {
-		d := harness.StartNSQDWith(p.t, "ours", flags, harness.TCPAddrs(p.cluster.Nodes)...)
+	for range n { // all start first, because a primary is not ready without a replica
+		all = append(all, harness.StartNSQDWith(p.t, "ours", flags, harness.TCPAddrs(p.cluster.Nodes)...))
+	}
+	for _, d := range all {
 		d.CreateQueues("orders/c")
 		awaitRegistration(p.t, d)
 		if handle != nil {
 			p.consume(d, handle)
 		}
 		p.engine.addTargets("nsqd-eu", d.HTTP)
-		all = append(all, d)
 	}
 	return all
 }
