@@ -3,6 +3,7 @@ package production
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -45,12 +46,13 @@ func (s *site) blocks(page, heading string) (found []block) {
 }
 
 // follow runs the blocks under a heading. A block that mentions the host number N is run for one
-// host after the other. It returns the output of the commands.
-func (s *site) follow(page, heading string) (output string) {
+// host after the other. It omits the lines in omitted, and returns the output of the commands.
+func (s *site) follow(page, heading string, omitted ...string) (output string) {
 	s.t.Helper()
 	s.t.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), page, heading)
 	s.followed = append(s.followed, page+"#"+heading)
 	for _, b := range s.blocks(page, heading) {
+		b.lines = slices.DeleteFunc(b.lines, func(line string) bool { return slices.Contains(omitted, line) })
 		if !b.isNumbered() {
 			output += s.runBlock(b)
 			continue

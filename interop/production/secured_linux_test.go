@@ -312,7 +312,8 @@ func revocation(s *site) {
 
 func runbooks(s *site) {
 	s.prepareMember(4)
-	s.follow("operations/cluster-operations.md", "Add or remove a member")
+	// The manual says to omit this command on a secured cluster.
+	s.follow("operations/cluster-operations.md", "Add or remove a member", "nsq1# nsqctl cluster add nsq4.example.com:4162")
 	s.followAll(backupsPage, "Back up the registry", "Restore the registry")
 	admin := s.machines["admin"]
 	admin.run("nsqctl channel create parcels send")
