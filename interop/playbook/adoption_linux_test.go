@@ -9,7 +9,7 @@ import (
 )
 
 func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
-	released, current := releasedPackage(t, lastWithoutPlaybook), currentPackage(t)
+	released, previous, current := releasedPackage(t, lastWithoutPlaybook), releasedPackage(t, previousRelease), currentPackage(t)
 	s := newSite(t, "root", onlyDebian12, "admin", "app1", "app2", "nsq1", "nsq2", "nsq3")
 	const ownFiles = "sha256sum /etc/prometheus/prometheus.yml; ssh -q app2.example.com sha256sum /etc/haproxy/haproxy.cfg; " +
 		nsqctl + "policy ls | grep -o 'max-attempts=[0-9]*'"
@@ -31,6 +31,9 @@ func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
 		s.startLoad("app", "app")
 	})
 
+	// A rolling upgrade is supported only from the previous release.
+	s.step("upgrade to the previous release", func() { s.installByHand(previous) })
+
 	s.step("refuse", func() {
 		s.run("admin", "mv nsqraft-*.deb released.deb")
 		s.copyTo("admin", current, "/root/"+filepath.Base(current))
@@ -51,7 +54,10 @@ func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
 
 	s.step("adopt", func() {
 		s.edit(`s/# nsqraft_nsqd/nsqraft_nsqd/`)
-		s.want("admin", converge, `(?s)haproxy.cfg is your own.*prometheus.yml is your own`)
+		out := s.want("admin", converge, `(?s)haproxy.cfg is your own.*prometheus.yml is your own`)
+		if !strings.Contains(out, "issue queue1.pem, because it lacks the name localhost") {
+			s.t.Errorf("the run does not explain the new certificate of nsq1:\n%s", out)
+		}
 		if now := s.run("admin", ownFiles); now != own {
 			s.t.Errorf("the operator's files and policies were\n%s\nand are\n%s", own, now)
 		}
@@ -75,11 +81,13 @@ func TestPlaybookAdoptsAndUpgradesTheRecipeOf070(t *testing.T) {
 }
 
 func TestPlaybookAdoptsAndUpgradesAClusterOfThe080Playbook(t *testing.T) {
-	released, current := releasedPackage(t, firstWithPlaybook), currentPackage(t)
+	released, previous, current := releasedPackage(t, firstWithPlaybook), releasedPackage(t, previousRelease), currentPackage(t)
 	s := newSite(t, "root", onlyDebian12, "admin", "app1", "nsq1", "nsq2", "nsq3")
 
 	s.step("install 0.8.0", func() { s.installRelease(released) })
+	s.step("upgrade to the previous release", func() { s.runPlaybookOf(previous) })
 	s.step("upgrade", func() { s.upgrade(current) })
+	s.step("roll back", func() { s.installByHand(previous) })
 	s.wantAllMessages()
 }
 
@@ -92,13 +100,32 @@ func (s *site) installRelease(packageFile string) {
 	s.startLoad("shop", "billing")
 }
 
+// installByHand upgrades or downgrades the three hosts as docs/operations/upgrades.md describes.
+func (s *site) installByHand(packageFile string) {
+	hosts := []string{"nsq1", "nsq2", "nsq3"}
+	for _, name := range hosts {
+		s.copyTo(name, packageFile, "/root/by-hand.deb")
+		s.run(name, "dpkg --force-confold -i by-hand.deb")
+	}
+	for _, daemon := range []string{"nsqlookupd", "nsqd"} {
+		for _, name := range hosts {
+			s.run(name, "nsqctl config check /etc/default/"+daemon+" && systemctl restart "+daemon)
+			s.run("nsq1", nsqctl+"cluster wait --members=3 --nsqds=3 --timeout=2m")
+		}
+	}
+}
+
+// runPlaybookOf installs a package on admin, and on the cluster with that package's playbook.
+func (s *site) runPlaybookOf(packageFile string) {
+	s.run("admin", "rm nsqraft-*.deb")
+	s.copyTo("admin", packageFile, "/root/nsqraft-next-linux-"+runtime.GOARCH+".deb")
+	s.run("admin", "dpkg -i nsqraft-*.deb && "+converge)
+	s.wantProgramOfAdmin()
+}
+
 func (s *site) upgrade(packageFile string) {
 	s.run("nsq2", "rm /usr/bin/sudo") // root does not need it
-	s.run("admin", "rm nsqraft-*.deb")
-	s.copyTo("admin", packageFile, "/root/"+filepath.Base(packageFile))
-	s.want("admin", "dpkg -i nsqraft-*.deb && "+converge, "issue queue1.pem, because it lacks the name localhost")
-
-	s.wantProgramOfAdmin()
+	s.runPlaybookOf(packageFile)
 	for _, name := range []string{"nsq1", "nsq2", "nsq3"} {
 		s.want(name, `tr '\0' '\n' </proc/$(systemctl show -P MainPID nsqd)/environ | sort`, `(?s)MAX_MSG_SIZE=2MiB\n.*TAKEOVER_AFTER_STOP=10m\n`)
 	}

@@ -16,6 +16,7 @@ import (
 var (
 	lastWithoutPlaybook = releases.Commit("0.7.0")
 	firstWithPlaybook   = releases.Commit("0.8.0")
+	previousRelease     = releases.Previous().Commit
 )
 
 const (
