@@ -11,7 +11,8 @@ docs=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-browser=$(command -v chromium || command -v chromium-browser || command -v google-chrome)
+browser=$(command -v chromium || command -v chromium-browser || command -v google-chrome) ||
+	{ echo "cannot take the screenshot of the report: install Chromium" >&2; exit 1; }
 picture=$docs/pictures/drill-report.png
 "$browser" --headless --no-sandbox --disable-gpu --hide-scrollbars --user-data-dir="$work/profile" \
 	--window-size=1180,1400 --screenshot="$picture" "file://$report/report.html" 2>/dev/null
