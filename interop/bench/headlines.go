@@ -27,7 +27,7 @@ type headline struct {
 var headlines = map[string]headline{
 	"production-shared": {"production/shared", productionThroughput},
 	"lookup":            {"lookup", lookupRate},
-	"services-memory":   {"services/separate", throughputInMemory},
+	"defaults":          {"defaults", throughputByDefault},
 	"outage":            {"outage/hosts", longestOutage},
 	"kill":              {"kill", nextCommit},
 }
@@ -102,10 +102,10 @@ func longestOutage(rows []row) string {
 	return fmt.Sprintf("The longest publish pause was %.1f s, and the longest delivery delay %.1f s", pause, delay)
 }
 
-// throughputInMemory summarizes a workload's throughput with unsynced publishes.
-func throughputInMemory(rows []row) string {
+// throughputByDefault summarizes the throughput of the unchanged services workload, which is the first of defaultShapes.
+func throughputByDefault(rows []row) string {
 	for _, r := range rows {
-		if r.Column == unsyncedFlags.name && r.Figure == throughputMetric.what {
+		if strings.HasPrefix(r.What, defaultShapes[0].name) && r.Figure == throughputMetric.what {
 			return fmt.Sprintf("%s deliveries/s, %s times upstream's", strings.TrimSuffix(r.Ours, "/s"), r.medianRatio())
 		}
 	}

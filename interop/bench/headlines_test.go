@@ -10,9 +10,9 @@ import (
 )
 
 func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
-	throughput := func(c configuration, ours float64) row {
-		r := throughputMetric.row(rates{ours, ours}, rates{1000, 1000})
-		r.Group, r.Column = "services/separate", c.name
+	byDefault := func(shape int, m metric, ours float64) row {
+		r := m.row(rates{ours, ours}, rates{1000, 1000})
+		r.Group, r.What = "defaults", figuresOf(defaultShapes[shape].name, []metric{m})[0].what
 		return r
 	}
 	kill := func(o *outages) row {
@@ -33,10 +33,11 @@ func TestHeadlinesSummarizeCompleteResults(t *testing.T) {
 		want       string
 	}{
 		{
-			headline: "services-memory", rows: []row{throughput(replicatedFlags, 500), throughput(unsyncedFlags, 12_000)},
-			want: "12.0k deliveries/s, 12.00 times upstream's",
+			headline: "defaults",
+			rows:     []row{byDefault(1, throughputMetric, 500), byDefault(0, cpuMetric, 1), byDefault(0, throughputMetric, 12_000)},
+			want:     "12.0k deliveries/s, 12.00 times upstream's",
 		},
-		{headline: "services-memory", rows: []row{throughput(unsyncedFlags, 12_000)}, incomplete: true, want: old},
+		{headline: "defaults", rows: []row{byDefault(0, throughputMetric, 12_000)}, incomplete: true, want: old},
 		{
 			headline: "production-shared", rows: []row{production("production/shared", "≥ 1")},
 			want: "10.0k deliveries/s, 2.50 times the faster of RabbitMQ and JetStream",

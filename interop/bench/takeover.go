@@ -74,7 +74,7 @@ func (b *bench) takeOver(s side, topics int, leave func(*daemon) error) (time.Du
 	var nsqds []*daemon
 	// The primary comes last, and fills faster without fsyncs.
 	for _, n := range []struct{ data, sync string }{{"", "1"}, {"", "1"}, {data, "2500"}} {
-		d, err := b.startNSQD(s, n.data, append(registry.lookupdFlags(), "--copies=2", "--takeover-after=5s", "--sync-every="+n.sync)...)
+		d, err := b.startNSQD(s, n.data, append(registry.lookupdFlags(), "--copies=2", "--copies-required=2", "--takeover-after=5s", "--sync-every="+n.sync)...)
 		if err != nil {
 			return 0, err
 		}

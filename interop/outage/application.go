@@ -120,7 +120,7 @@ func (a *application) startConsumer(topic int) error {
 	}
 	// A consumer that starts before its topic would wait for a whole poll interval.
 	err := a.await("the topic is registered", func() error {
-		_, err := a.get(urls[0] + "/lookup?topic=" + topicName(topic))
+		_, err := a.get(urls[0] + "/lookup?inspect=true&topic=" + topicName(topic))
 		return err
 	})
 	if err != nil {
