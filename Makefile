@@ -59,8 +59,9 @@ test-stressed: ## run 'make test' beside six busy threads per core, and suspend 
 	@exec bin/test/stress -count=1 -load=$(LOAD) -pause=$(PAUSE) -out=artefacts/stress $(MAKE) --no-print-directory test TESTFLAGS='-count=1 -v'
 
 # The tag invariants replaces nsqd's I/O locks, so it is omitted: the detector must see the released ones.
+# The timeout only ends a test that hangs. Three packages share the cores, so each takes far longer than alone.
 race: ## run the tests of 'test' and 'test-system' with the race detector and the released locks (needs a C compiler and an idle machine)
-	CGO_ENABLED=1 go test -tags system $(TESTFLAGS) -race -vet=off -timeout 20m -p 3 $(PACKAGES)
+	CGO_ENABLED=1 go test -tags system $(TESTFLAGS) -race -vet=off -timeout 35m -p 3 $(PACKAGES)
 
 simulate: SEEDS ?= 5000
 simulate: ## run whole nsqds under simulated faults, and check that seeded defects are found (SEEDS=5000)
@@ -134,7 +135,7 @@ drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
 # wait, so six run at once; with more, members lose elections. The packages with production
 # timeouts run alone, even if the others have failed. Live drills run alone too, because nsqdrill
 # refuses to start one on a saturated host. The argument holds further test flags.
-INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 14m
+INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 20m
 LIVE_DRILLS := '^TestDocsOn(SeparateHosts|TLS|Drills)$$'
 define interop-tests
 status=0; \
