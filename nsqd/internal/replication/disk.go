@@ -90,7 +90,7 @@ func (d Disk) makeDir(dir string) error {
 
 // CreateSegment creates a file in an existing directory. Its name is durable after SyncDir.
 func (d Disk) CreateSegment(name string) (*SegmentFile, error) {
-	f, err := d.FS.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL)
+	f, err := d.FS.OpenFile(d.path(name), os.O_RDWR|os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		return nil, err
 	}

@@ -47,8 +47,9 @@ type store struct {
 	passed     ledger // the topics' finishes that no completed sync has followed
 	nextAtSync int    // next at the start of the last completed sync
 
-	failed   atomic.Bool // a sync has failed, so no later one can be trusted
-	volatile bool        // openStore could not sync the files
+	failed    atomic.Bool // a sync has failed, so no later one can be trusted
+	volatile  bool        // openStore could not sync the files
+	truncated bool        // a segment was truncated before it was sealed, so its length may be correct again
 
 	compacting     bool  // the last search of prepareReclaim found enough waste to rewrite a segment
 	finishes       bool  // prepareReclaim is to search the segments, usually because a message was finished
@@ -246,6 +247,7 @@ func (s *store) fillAhead() {
 func (s *store) seal() {
 	if s.file != nil {
 		s.file.trim()
+		s.truncated = s.truncated || s.file.check() != nil
 		s.segments[len(s.segments)-1].size = s.file.length // if zeros are left, check must expect them
 		s.sealed, s.file = append(s.sealed, s.file), nil
 	}
@@ -301,7 +303,7 @@ func (s *store) close() error {
 	return cmp.Or(err, s.beginSync()())
 }
 
-// check returns errDamaged if a segment was removed or truncated. Writes do not notice that.
+// check returns errDamaged if a segment was removed or truncated.
 func (s *store) check() error {
 	files, err := s.disk.List(s.dir)
 	if err != nil {
@@ -311,11 +313,11 @@ func (s *store) check() error {
 	for _, f := range files {
 		sizes[f.Name] = f.Size
 	}
-	if slices.ContainsFunc(s.segments, func(seg *segment) bool { return sizes[seg.name] < seg.size }) {
+	if s.truncated || slices.ContainsFunc(s.segments, func(seg *segment) bool { return sizes[seg.name] < seg.size }) {
 		return errDamaged
 	}
 	if s.file != nil { // its entries may already reach beyond a truncation
-		return s.file.checkLength()
+		return s.file.check()
 	}
 	return nil
 }

@@ -1,6 +1,10 @@
 package replication
 
-import "nsqraft/nsqd/internal/datadir"
+import (
+	"bytes"
+
+	"nsqraft/nsqd/internal/datadir"
+)
 
 // The fsync of an append must also commit the file's new size and blocks, which costs ext4 two further device
 // operations. A segment that receives small commits is therefore filled with zeros ahead of its entries.
@@ -25,6 +29,8 @@ type SegmentFile struct {
 	admit  func(size int64) (done func(), err error) // see Disk.Admit
 	end    int64                                     // of the entries
 	length int64                                     // of the file; endMark and zeros follow end if it is larger
+	// significant is the length of the entries without their trailing zeros; see check.
+	significant int64
 }
 
 // Append writes an entry, and returns how many of its bytes were written. It may use the capacity of entry.
@@ -34,6 +40,12 @@ func (f *SegmentFile) Append(entry []byte) (int, error) {
 		entry = append(entry, endMark...)
 	}
 	n, err := f.writeAtEnd(entry)
+	if err == nil {
+		err = f.check()
+	}
+	if err == nil {
+		f.significant = f.end + int64(len(bytes.TrimRight(entry[:size], "\x00")))
+	}
 	n = min(n, size)
 	f.end += int64(n)
 	return n, err
@@ -55,18 +67,13 @@ func (f *SegmentFile) fill(commit, limit int64) {
 
 // trim removes the mark and the zeros. A failure only wastes their space.
 func (f *SegmentFile) trim() {
-	if f.length > f.end && f.checkLength() == nil && f.Truncate(f.end) == nil {
+	if f.length > f.end && f.Truncate(f.end) == nil {
 		f.length = f.end
 	}
 }
 
 // writeAtEnd writes b after the entries.
 func (f *SegmentFile) writeAtEnd(b []byte) (int, error) {
-	if f.end+int64(len(b)) >= f.length { // this write would restore the length of a truncated file, and so hide the damage
-		if err := f.checkLength(); err != nil {
-			return 0, err
-		}
-	}
 	done, err := f.admit(int64(len(b)))
 	if err != nil {
 		return 0, err
@@ -77,11 +84,15 @@ func (f *SegmentFile) writeAtEnd(b []byte) (int, error) {
 	return n, err
 }
 
-// checkLength returns errDamaged if another program has truncated the file.
-func (f *SegmentFile) checkLength() error {
-	info, err := f.Stat()
-	if err == nil && info.Size() < f.length {
+// check returns errDamaged if another program has truncated the entries. The length of the file does not show that,
+// because the next write restores it. That write leaves zeros in the gap, so check reads the last byte that was not zero.
+func (f *SegmentFile) check() error {
+	if f.significant == 0 {
+		return nil
+	}
+	var last [1]byte
+	if _, err := f.ReadAt(last[:], f.significant-1); err != nil || last[0] == 0 {
 		return errDamaged
 	}
-	return err
+	return nil
 }

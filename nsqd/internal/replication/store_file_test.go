@@ -169,6 +169,45 @@ func TestWritesDoNotHideTheTruncationOfASegment(t *testing.T) {
 	}
 }
 
+func TestTruncationJustBeforeAWriteIsDetected(t *testing.T) {
+	for name, next := range map[string]func(*filledStore){
+		"entry":                 func(s *filledStore) { s.put(100) },
+		"entry and further one": func(s *filledStore) { s.put(100); s.put(100) },
+		"zeros":                 func(s *filledStore) { s.fillAhead() },
+		"zeros and entry":       func(s *filledStore) { s.fillAhead(); s.put(100) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newFilledStore(t)
+			s.commit(1, 100<<10)
+			file, admit := s.file, s.file.admit
+			file.admit = func(size int64) (func(), error) {
+				file.admit = admit
+				if err := file.Truncate(10); err != nil {
+					t.Fatal(err)
+				}
+				return admit(size)
+			}
+			next(s)
+			if err := s.check(); !errors.Is(err, errDamaged) {
+				t.Errorf("check = %v, want %v", err, errDamaged)
+			}
+		})
+	}
+}
+
+func TestEntryThatEndsWithZerosIsNotTakenForDamage(t *testing.T) {
+	s := newFilledStore(t)
+	s.commit(1, 100)
+	for range 2 {
+		if _, err := s.file.Append([]byte("entry\x00\x00")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.check(); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestFullDiskFailsNoCommitForItsZeros(t *testing.T) {
 	s := newFilledStore(t)
 	s.commit(1, 100<<10)
