@@ -2,6 +2,8 @@ package replication
 
 import (
 	"bytes"
+	"errors"
+	"io"
 
 	"nsqraft/nsqd/internal/datadir"
 )
@@ -43,8 +45,8 @@ func (f *SegmentFile) Append(entry []byte) (int, error) {
 	if err == nil {
 		err = f.check()
 	}
-	if err == nil {
-		f.significant = f.end + int64(len(bytes.TrimRight(entry[:size], "\x00")))
+	if significant := len(bytes.TrimRight(entry[:size], "\x00")); err == nil && significant > 0 {
+		f.significant = f.end + int64(significant)
 	}
 	n = min(n, size)
 	f.end += int64(n)
@@ -91,7 +93,10 @@ func (f *SegmentFile) check() error {
 		return nil
 	}
 	var last [1]byte
-	if _, err := f.ReadAt(last[:], f.significant-1); err != nil || last[0] == 0 {
+	if _, err := f.ReadAt(last[:], f.significant-1); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if last[0] == 0 {
 		return errDamaged
 	}
 	return nil

@@ -198,8 +198,8 @@ func TestTruncationJustBeforeAWriteIsDetected(t *testing.T) {
 func TestEntryThatEndsWithZerosIsNotTakenForDamage(t *testing.T) {
 	s := newFilledStore(t)
 	s.commit(1, 100)
-	for range 2 {
-		if _, err := s.file.Append([]byte("entry\x00\x00")); err != nil {
+	for _, entry := range []string{"entry\x00\x00", "\x00\x00", "entry\x00"} {
+		if _, err := s.file.Append([]byte(entry)); err != nil {
 			t.Fatal(err)
 		}
 	}
