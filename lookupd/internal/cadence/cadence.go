@@ -6,13 +6,13 @@ package cadence
 
 import "time"
 
-// origin is a whole second of the wall clock. Members with synchronized clocks therefore also send their
-// periodic messages while the receiver is awake. Nothing else depends on that, and later steps of the wall
-// clock have no effect.
-var origin = wholeSecond(time.Now())
+// origin is a whole minute of the wall clock. Members with synchronized clocks therefore also send their
+// periodic messages while the receiver is awake, and a simulation does not depend on the time at which it starts.
+// Later steps of the wall clock have no effect.
+var origin = wholeMinute(time.Now())
 
-// wholeSecond rounds t down. Unlike Truncate, it keeps the reading of the monotonic clock.
-func wholeSecond(t time.Time) time.Time { return t.Add(-time.Duration(t.Nanosecond())) }
+// wholeMinute rounds t down. Unlike Truncate, it keeps the reading of the monotonic clock.
+func wholeMinute(t time.Time) time.Time { return t.Add(t.Truncate(time.Minute).Sub(t)) }
 
 // Until returns the time until the next multiple of period on a monotonic clock that the whole process
 // shares. period must be positive. The result is positive and at most period.

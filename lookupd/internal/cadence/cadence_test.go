@@ -22,3 +22,14 @@ func TestTimersThatStartAtDifferentTimesExpireTogether(t *testing.T) {
 		}
 	})
 }
+
+// A simulated clock starts at midnight.
+func TestSimulatedTimersDoNotDependOnTheRealTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, period := range []time.Duration{time.Second, 5 * time.Second, time.Minute} {
+			if left := cadence.Until(period); left != period {
+				t.Errorf("Until(%v) = %v, want the whole period", period, left)
+			}
+		}
+	})
+}
