@@ -19,12 +19,13 @@ import (
 	"nsqraft/internal/testing/seeded"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/msglog"
-	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // crashAndRunUpstream crashes r, and puts one message with upstream's queue into a copy of its files. It returns the
-// numbers of the messages in that copy.
+// numbers of the messages in that copy. Upstream cannot repair a torn meta file from the log, so it depends on atomic
+// sectors, as docs/reference/storage.md states.
 func crashAndRunUpstream(t *testing.T, r *loggedRig, losePower bool) (got []int) {
+	r.disk.MakeOverwritesAtomic()
 	r.crash(losePower)
 	dir, maxBytes := t.TempDir(), r.options.MaxBytesPerFile
 	for name, content := range r.disk.Contents() {
@@ -153,8 +154,7 @@ func TestUpstreamFindsThePositionsAfterARemovalOnAFullDisk(t *testing.T) {
 			}
 			q.SyncPositions() // the disk is full, or the process is killed
 			done = taken.Load() <= steps
-			tearsSectors := r.journal == simdisk.Unordered && !done // an update in place relies on atomic sectors
-			if got := crashAndRunUpstream(t, r, !tearsSectors); !slices.Equal(got[max(0, len(got)-3):], []int{1, 1, 2}) {
+			if got := crashAndRunUpstream(t, r, true); !slices.Equal(got[max(0, len(got)-3):], []int{1, 1, 2}) {
 				t.Errorf("after %d steps, the queue has %v, want it to end with [1 1 2]", steps, got)
 			}
 		})

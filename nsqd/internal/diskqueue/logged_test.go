@@ -30,7 +30,6 @@ var loggedSeeds = flag.Uint64("logged-seeds", 100, "number of random histories o
 type loggedRig struct {
 	*testing.T
 	disk    *simdisk.Disk
-	journal simdisk.Journal
 	mount   *simdisk.Mount
 	kill    func()
 	logSize int64
@@ -44,7 +43,7 @@ type loggedRig struct {
 
 func newLoggedRig(t *testing.T, rng *rand.Rand, logSize, maxBytesPerFile int64) *loggedRig {
 	journal := simdisk.Journal(rng.IntN(2))
-	r := &loggedRig{T: t, logSize: logSize, journal: journal, disk: simdisk.New(simdisk.Config{
+	r := &loggedRig{T: t, logSize: logSize, disk: simdisk.New(simdisk.Config{
 		Size: 64 << 20, BlockSize: 512, Journal: journal, ReportsLostBlocks: rng.IntN(2) == 0,
 		Rand: seeded.Rand(t, rng.Uint64(), 0),
 	})}

@@ -63,6 +63,8 @@ type Disk struct {
 	foreign   int64 // by another program
 	condition Condition
 	changed   chan struct{} // closed when condition changes
+
+	atomicOverwrites bool // see MakeOverwritesAtomic
 }
 
 // An inode is a file, or a directory if entries is not nil.

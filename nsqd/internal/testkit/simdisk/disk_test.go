@@ -62,6 +62,32 @@ func TestPowerFailureLosesOnlyUnsyncedChanges(t *testing.T) {
 	}
 }
 
+func TestAtomicOverwritesTearOnlyBetweenBlocksOrInAnAppend(t *testing.T) {
+	for atomic, want := range map[bool][]string{
+		false: {"ABC", "aBC", "abC", "abc", "abcd", "abcde", "abcdef"},
+		true:  {"ABC", "abC", "abc", "abcd", "abcde", "abcdef"},
+	} {
+		seen := make(map[string]bool)
+		for seed := range uint64(200) { // pinned, because they must reach every possible outcome
+			d := New(Config{Size: 100, BlockSize: 2, Journal: Unordered, Rand: seeded.Pinned(seed, 0)})
+			if atomic {
+				d.MakeOverwritesAtomic()
+			}
+			m := d.Mount(t.Context())
+			must(t, datadir.ReplaceFile(m, Root+"/a", []byte("ABC")))
+			f, err := m.OpenFile(Root+"/a", os.O_WRONLY)
+			must(t, err)
+			_, err = f.WriteAt([]byte("abcdef"), 0)
+			must(t, errors.Join(err, f.Close()))
+			d.LosePower()
+			seen[string(d.Contents()["a"])] = true
+		}
+		if got := slices.Sorted(maps.Keys(seen)); !slices.Equal(got, want) {
+			t.Errorf("atomic %t: the outcomes are %q, want %q", atomic, got, want)
+		}
+	}
+}
+
 func TestFailedReplacementKeepsTheFile(t *testing.T) {
 	for name, tt := range map[string]struct {
 		fault func(d *Disk, kill func())

@@ -12,6 +12,14 @@ const (
 	Unordered
 )
 
+// MakeOverwritesAtomic keeps a power failure from tearing the overwrite of a block, as a real disk does for a sector.
+// Otherwise, an Unordered disk can tear it at any byte.
+func (d *Disk) MakeOverwritesAtomic() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.atomicOverwrites = true
+}
+
 // LosePower keeps a random part of the changes that were not synced. No file may be open.
 func (d *Disk) LosePower() {
 	d.mu.Lock()
@@ -65,8 +73,12 @@ func (d *Disk) revertFileLocked(n *inode) {
 	switch {
 	case d.journal == Unordered:
 		from := min(n.dirtyFrom, end)
+		cut := from + d.rng.Int64N(end-from+1)
+		if tearsOldBlock := cut < min(end, n.synced.size); tearsOldBlock && d.atomicOverwrites {
+			cut = max(from, cut/d.blockSize*d.blockSize)
+		}
 		n.content = n.synced.clone()
-		n.content.write(data[from:from+d.rng.Int64N(end-from+1)], from)
+		n.content.write(data[from:cut], from)
 	case d.rng.IntN(2) == 0:
 		n.content = n.synced.clone()
 	default:
