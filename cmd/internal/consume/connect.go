@@ -18,6 +18,9 @@ import (
 // steady is how long a connection must last to reset the reconnect backoff.
 const steady = 10 * time.Second
 
+// turn is the longest time for which a connection attempt delays the next one.
+const turn = 50 * time.Millisecond
+
 // watch keeps the set of nsqds in line with the topic's producers until ctx is canceled.
 func (c *Consumer) watch(ctx context.Context) {
 	changed := func(producers []*clusterinfo.Producer) {
@@ -68,10 +71,9 @@ func (c *Consumer) keep(ctx context.Context, addr string) {
 	pause := c.pause
 	for ctx.Err() == nil {
 		lost := c.losses.next()
-		err := c.nsq.ConnectToNSQD(dialled)
+		err := c.connect(dialled)
 		connected := err == nil || errors.Is(err, nsq.ErrAlreadyConnected)
 		if err == nil {
-			c.shareOut()
 			if time.Since(since) > steady+pause {
 				pause = c.pause
 			}
@@ -91,6 +93,22 @@ func (c *Consumer) keep(ctx context.Context, addr string) {
 	}
 }
 
+// connect connects to an nsqd, and gives it a share of max-in-flight. go-nsq updates all RDY counts after a handshake,
+// without a lock. Simultaneous updates can exceed max-in-flight for good, because go-nsq then refuses to lower a count.
+// Attempts therefore take turns. A slow one continues after its turn, so that an unresponsive nsqd blocks no other.
+func (c *Consumer) connect(addr string) error {
+	c.connecting.Lock()
+	endTurn := sync.OnceFunc(c.connecting.Unlock)
+	defer endTurn()
+	defer time.AfterFunc(turn, endTurn).Stop()
+
+	if err := c.nsq.ConnectToNSQD(addr); err != nil {
+		return err
+	}
+	c.shareOut()
+	return nil
+}
+
 // naming wraps handler so that a message from a tunnel has the advertised address of its nsqd.
 func (c *Consumer) naming(handler nsq.Handler) nsq.Handler {
 	return nsq.HandlerFunc(func(m *nsq.Message) error {
@@ -102,7 +120,7 @@ func (c *Consumer) naming(handler nsq.Handler) nsq.Handler {
 }
 
 // shareOut redistributes max-in-flight after a new connection. go-nsq does so itself, but without a lock. If
-// several connections are established at once, one may get a count that was computed for fewer connections,
+// slow attempts end at the same time, one may get a count that was computed for fewer connections,
 // which can leave another at RDY 0 for good. If max-in-flight is below the number of connections, go-nsq
 // rotates RDY among them.
 func (c *Consumer) shareOut() {

@@ -44,6 +44,7 @@ type Consumer struct {
 	keeping sync.WaitGroup // watch and keep
 	tunnels sync.Map       // the advertised TCP address, by the address of its tunnel
 
+	connecting  sync.Mutex // held for a turn; see connect
 	sharing     sync.Mutex // serializes RDY updates, which can block for write_timeout per nsqd
 	maxInFlight int        // guarded by sharing
 
@@ -111,10 +112,9 @@ func (c *Consumer) connectAny(nsqds []string) error {
 	var wg sync.WaitGroup
 	for i, addr := range nsqds {
 		wg.Go(func() {
-			if err := c.nsq.ConnectToNSQD(addr); err != nil {
+			if err := c.connect(addr); err != nil {
 				errs[i] = fmt.Errorf("%s: %w", addr, err)
 			}
-			c.shareOut()
 		})
 	}
 	wg.Wait()

@@ -153,3 +153,28 @@ func TestConcurrentConnectionsShareMaxInFlight(t *testing.T) {
 		})
 	}
 }
+
+func TestUnresponsiveNSQDDoesNotBlockTheNextConnection(t *testing.T) {
+	t.Parallel()
+	c, err := options(t, io.Discard, "--nsqd-tcp-address="+nsqdtest.Start(t).TCP, "--consumer-opt=read_timeout,5m").Start("topic", "ch", make(inbox), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Stop)
+	add := func() *net.TCPListener {
+		listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { listener.Close() })
+		c.list(t.Context(), []string{listener.Addr().String()})
+		return listener
+	}
+
+	silent, err := add().Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	acceptSubscription(t, add())
+}
