@@ -94,7 +94,7 @@ func (c *Consumer) keep(ctx context.Context, addr string) {
 }
 
 // connect connects to an nsqd, and gives it a share of max-in-flight. go-nsq updates all RDY counts after a handshake,
-// without a lock. Simultaneous updates can exceed max-in-flight for good, because go-nsq then refuses to lower a count.
+// without a lock. Simultaneous updates can exceed max-in-flight, and go-nsq then refuses to lower the counts.
 // Attempts therefore take turns. A slow one continues after its turn, so that an unresponsive nsqd blocks no other.
 func (c *Consumer) connect(addr string) error {
 	c.connecting.Lock()
@@ -121,7 +121,7 @@ func (c *Consumer) naming(handler nsq.Handler) nsq.Handler {
 
 // shareOut redistributes max-in-flight after a new connection. go-nsq does so itself, but without a lock. If
 // slow attempts end at the same time, one may get a count that was computed for fewer connections,
-// which can leave another at RDY 0 for good. If max-in-flight is below the number of connections, go-nsq
+// which can leave another at RDY 0 permanently. If max-in-flight is below the number of connections, go-nsq
 // rotates RDY among them.
 func (c *Consumer) shareOut() {
 	c.sharing.Lock()
